@@ -10,7 +10,8 @@ import { field, required, withDefault } from '../input/field.ts';
 import * as kinds from '../input/kinds.ts';
 import { readUsd } from '../parse.ts';
 
-const takeFrom = kinds.text('cluster', 'that cluster has marked the VM, and is lost for good');
+const takeFrom = kinds.text('cluster', 'that cluster has marked the VM, and is lost for good; '
+  + 'revoke its cloud credentials, or a step that it has begun may stop, start or delete the VM');
 
 export const listClouds = listOperation({
   route: 'GET /v1/clouds', command: 'cloud list', summary: 'List clouds with their VMs',

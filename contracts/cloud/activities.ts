@@ -153,7 +153,7 @@ export interface CloudActivities {
   /** False: the worker is too old to set marks. Failure: cloud/claimed. */
   claimInstance(input: ClaimRequest): Promise<boolean>;
   /** Fails with cloud/claimed if the VM exists, and no longer has the cluster's mark. */
-  confirmClaim(input: OfCluster): Promise<void>;
+  confirmClaim(input: OfCluster): Promise<'marked' | 'deleted'>;
   unclaimInstance(input: OfCluster): Promise<void>;
   listResources(input: OfRuns): Promise<CloudResource[]>;
   /** What only has the tags of such a resource, as a backup does. */

@@ -3,6 +3,7 @@
  * listing does not tell whose a run is.
  */
 import { z } from 'zod';
+import type { PointSource } from '../recovery/restore.ts';
 import type { CloudName } from './places.ts';
 
 export const clusterIdField =
@@ -20,6 +21,8 @@ export interface RunRecord extends CloudRun {
   readonly abandonedLaunch?: string | undefined;
   /** Its VM is the source that a finished move has left. */
   readonly isSuperseded?: true;
+  /** The points of which it may have a prepared copy in the repository. */
+  readonly preparedFrom?: readonly PointSource[];
 }
 
 /** Steps on the control worker's queue. */

@@ -16,6 +16,10 @@ import { isDamage } from './try-point.ts';
 export type KnownVm =
   Pick<VmEntry, 'createdAtMs' | 'protection' | 'formerProtection'> | null | undefined;
 
+/** The VM's id in that repository, if its entry has one. */
+export const idIn = (repository: string, entry: KnownVm): string | undefined =>
+  [entry?.protection, entry?.formerProtection].find((one) => one?.repository === repository)?.id;
+
 export interface VmHistory {
   readonly own: readonly Branch[];
   readonly earlier: readonly Branch[];

@@ -8,9 +8,12 @@ import type { CloudPrices } from '../../contracts/cloud/cost.ts';
 import { isCloudError } from '../../contracts/cloud/errors.ts';
 import { stagingBranch } from '../../contracts/cloud/ownership.ts';
 import { verification } from '../../contracts/cloud/verification.ts';
+import { CodedError } from '../../contracts/failures.ts';
+import type { VmName } from '../../contracts/identity.ts';
 import { pollUntil } from '../../lib/poll.ts';
 import { findForWorkflow } from '../../lib/repository/find-point.ts';
 import type { Repository } from '../../lib/repository/repository.ts';
+import { idIn, type KnownVm } from '../../lib/repository/vm-history.ts';
 import type { Accounts } from './accounts.ts';
 import { claimInstance, confirmClaim } from './claims.ts';
 import { downloadDisks } from './download.ts';
@@ -22,6 +25,7 @@ import { discardUpload, uploadDisks } from './upload.ts';
 interface Dependencies {
   readonly accounts: Accounts;
   readonly openRepository: (name: string) => Promise<Repository>;
+  readonly readVm: (vm: VmName) => Promise<KnownVm>;
 }
 type Input<Name extends keyof CloudActivities> = Parameters<CloudActivities[Name]>[0];
 
@@ -47,7 +51,20 @@ async function awaitConsole(
     : `it ends with ${JSON.stringify(output.slice(-consoleTailLength))}` };
 }
 
-export function createCloudActivities({ accounts, openRepository }: Dependencies): CloudActivities {
+async function findNewest(
+  { openRepository, readVm }: Dependencies, input: Input<'findNewest'>, signal: AbortSignal,
+): ReturnType<CloudActivities['findNewest']> {
+  const { repository, vm } = input;
+  const entry = await readVm(vm);
+  const point = await findForWorkflow((await openRepository(repository)).withSignal(signal),
+    { ...input, entry, id: idIn(repository, entry), point: 'latest' });
+  if (!point.earlierVm) return point;
+  // A recovery would refuse it, so neither a drill nor a standby may vouch for it.
+  throw new CodedError('repository/no-point', `those in ${repository} are of another ${vm}`);
+}
+
+export function createCloudActivities(dependencies: Dependencies): CloudActivities {
+  const { accounts, openRepository } = dependencies;
   const step = <In extends InCloud, Result>(
     run: (adapter: CloudAdapter, input: In, signal: AbortSignal) => Promise<Result>,
   ) => (input: In): Promise<Result> => withHeartbeat(
@@ -64,8 +81,7 @@ export function createCloudActivities({ accounts, openRepository }: Dependencies
     checkAccount: priced(checkAccount),
     checkSource: priced(checkSource),
     describePolicy: async ({ cloud }) => minimalPolicy(accounts.config(cloud)),
-    findNewest: (input) => withHeartbeat(async (signal) => findForWorkflow(
-      (await openRepository(input.repository)).withSignal(signal), { ...input, point: 'latest' })),
+    findNewest: (input) => withHeartbeat((signal) => findNewest(dependencies, input, signal)),
     uploadDisks: (input) => runTransfer(input, async (transfer) =>
       uploadDisks(await ends(input, input.point.repository, transfer.signal), input, transfer)),
     discardUpload: step(discardUpload),

@@ -40,12 +40,11 @@ export async function claimInstance(adapter: CloudAdapter, request: ClaimRequest
 
 export async function confirmClaim(
   adapter: CloudAdapter, { cloud, instance, cluster }: OfCluster,
-): Promise<void> {
+): Promise<'marked' | 'deleted'> {
   const holder = await adapter.holder(instance)
     ?? await adapter.awaitListings().then(() => adapter.holder(instance));
-  if (holder === cluster) return;
-  // The mark goes with a deleted VM, and undoing its move would delete the only copy.
-  if (holder === null && await adapter.describe(instance) === null) return;
+  if (holder === cluster) return 'marked';
+  if (holder === null && await adapter.describe(instance) === null) return 'deleted';
   throw new CodedError('cloud/claimed', `${instance} in ${cloud} ${holder === null
     ? 'lost the mark of this cluster during the move, so another may have moved it away; start it '
       + 'with the provider\'s tools only if it is still the current copy'

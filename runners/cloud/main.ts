@@ -29,6 +29,7 @@ async function run(): Promise<void> {
     connection: connection.current, namespace: temporal.namespace, taskQueue: cloudTaskQueue,
     activities: createCloudActivities({
       accounts: new Accounts(cloudDir),
+      readVm: async (vm) => (await backend.ledger()).readVm(vm),
       openRepository: async (name) =>
         openRepository({ ledger: await backend.ledger(), payloadKeysPath }, name),
     }),

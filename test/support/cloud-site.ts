@@ -28,7 +28,7 @@ export async function addPoint({ lab, services }: CloudStage, vm: string, length
   const data = randomBytes(length);
   await opened.writer.write({ disk: 'root', sizeBytes: diskBytes, offset: 0, data });
   await opened.writer.commit({
-    capturedAtMs: Date.now(), consistency: 'crash',
+    capturedAtMs: Date.now(), consistency: 'crash', details: { vmCreatedAtMs: 1 },
     spec: spec({
       name: vmName(vm), boot: { kind: 'disk', firmware: 'bios', cloudInitUserData: null },
       disks: [{ ...spec().disks[0]!, sizeBytes: diskBytes }],

@@ -13,11 +13,16 @@ export async function claim(
   return steps.claimInstance({ ...request, cluster: await cloudLedger.readClusterId() });
 }
 
-/** A cluster that has taken a move's source may run it elsewhere. Failure: cloud/claimed. */
-export async function confirmSource({ cloud: source, cloudMove }: CloudTenure): Promise<void> {
-  if (source === undefined || cloudMove?.isSourceMarked !== true) return;
+/**
+ * A cluster that has taken a move's source may run it elsewhere. The mark goes with a deleted VM,
+ * so that answer leaves it open. Failure: cloud/claimed.
+ */
+export async function confirmSource(
+  { cloud: source, cloudMove }: CloudTenure,
+): Promise<'marked' | 'deleted' | 'unchecked'> {
+  if (source === undefined || cloudMove?.isSourceMarked !== true) return 'unchecked';
   const { cloud, instance } = source;
-  await cloudSteps.confirmClaim({ cloud, instance, cluster: await cloudLedger.readClusterId() });
+  return cloudSteps.confirmClaim({ cloud, instance, cluster: await cloudLedger.readClusterId() });
 }
 
 /** Undoes a claim, whether it has succeeded or not. */

@@ -57,12 +57,13 @@ export class CloudDisks {
     return this.upload(vm, source, run);
   }
 
-  /** Uploads a prepared copy whole, because a standby follows only the VM's own points. */
+  /**
+   * Uploads a prepared copy whole, because a standby follows only the VM's own points. The caller
+   * records the copy with its run, and discards it.
+   */
   async prepared(
-    vm: VmName, { source, spec }: FoundPoint, run: string,
+    vm: VmName, { source, spec }: Pick<FoundPoint, 'source' | 'spec'>, run: string,
   ): Promise<readonly DiskPoint[]> {
-    // `release` then deletes the copy, whatever fails.
-    this.uploaded.set(vm, { point: source, run });
     const { guest, point } = await cloudSteps.prepareCopy({ point: source, run });
     requireFit(guest, this.#cloud, spec);
     return this.upload(vm, point, run);

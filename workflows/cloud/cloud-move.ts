@@ -3,7 +3,7 @@
  * last round and an isolated boot. The point of no return is the ledger's Settle, which follows the
  * health check.
  */
-import { patched } from '@temporalio/workflow';
+import { condition, patched } from '@temporalio/workflow';
 import { captureRunOf } from '../../contracts/cloud/activities.ts';
 import type { CloudVm } from '../../contracts/cloud/adapter.ts';
 import { healthTextOf } from '../../contracts/cloud/guest.ts';
@@ -28,7 +28,7 @@ import { alreadyOnTarget, unknownStats } from '../policy/outcome.ts';
 import { restoreSteps, stopSteps } from '../step-options.ts';
 import { claim, confirmSource } from './claims.ts';
 import { DiskRounds } from './copy-rounds.ts';
-import { releaseSource, undoMove } from './end-move.ts';
+import { releaseSource, undoAbandoned, undoMove } from './end-move.ts';
 import type { MovingVm } from './end-move.ts';
 import { launchAnyType, prepareLaunch, removeAllButPoints, withType } from './launch.ts';
 import { MovingGuest } from './move-guest.ts';
@@ -77,11 +77,11 @@ class CloudMigration {
       await this.#stopSource();
       const point = await rounds.copyLast();
       const { plan } = guest;
-      await confirmSource(this.#moving!);
+      const source = await this.#confirmSource();
       const { instance, connect } = isCloudName(plan.to)
         ? await this.#launch(plan.to, plan, rounds)
         : await this.#boot(plan.to, plan, rounds, point);
-      await confirmSource(this.#moving!);
+      if (source !== 'deleted') await this.#confirmSource();
       await this.#settle(plan, instance);
       const unconnected = await this.#connect(plan, connect);
       const [downtimeMs, totalMs] = [Date.now() - stoppedAtMs, Date.now() - startedAtMs];
@@ -122,7 +122,7 @@ class CloudMigration {
     const read = () => run.interruptible(() => cloudLedger.readCloudVm({ vm: run.input.vm }));
     let found = await read();
     if (found.isAbandoned || found.entry.cloudMove?.migration === run.migration) {
-      await undoMove(found.entry as MovingVm,
+      await undoAbandoned(found.entry as MovingVm,
         { kind: 'wait', waitFor: (what) => run.waitFor(`an earlier move: ${what}`) });
       found = await read();
     }
@@ -179,6 +179,19 @@ class CloudMigration {
     await (cloud === undefined
       ? stopSteps(owner!, graceMs).stopVm({ version: 1, vm, epoch, graceMs })
       : cloudSteps.stopInstance({ cloud: cloud.cloud, instance: cloud.instance }));
+  }
+
+  /** Without a source, going on could make a second copy, and undoing could delete the only one. */
+  async #confirmSource(): ReturnType<typeof confirmSource> {
+    const [run, moving] = [this.#run, this.#moving!];
+    const source = await confirmSource(moving);
+    if (source !== 'deleted') return source;
+    run.isPaused = true;
+    run.waitFor(`your decision: ${moving.cloud!.instance} was deleted, perhaps by a cluster that `
+      + `took it. If no other cluster runs the VM: novacron migration resume ${moving.vm}. To `
+      + `delete this copy: novacron migration cancel ${moving.vm}`);
+    await run.interruptible(() => condition(() => !run.isPaused));
+    return source;
   }
 
   #healthCheck({ guest }: CloudMovePlan) {

@@ -16,7 +16,7 @@ import type { SiteDrill, SiteDrillInput, VmDrill } from '../../contracts/recover
 import { plannedNames } from '../../contracts/recovery/plan-addresses.ts';
 import { describeCheck } from '../../contracts/recovery/plan.ts';
 import type { PlanVm, RecoveryPlan } from '../../contracts/recovery/plan.ts';
-import { pointNotes, pointText } from '../../contracts/recovery/restore.ts';
+import { pointNotes, pointText, type PointSource } from '../../contracts/recovery/restore.ts';
 import { failureOf } from '../failure-of.ts';
 import { patches } from '../patches.ts';
 import { DrillTimeline } from '../recovery/drill-timeline.ts';
@@ -44,6 +44,7 @@ class CloudDrill {
   readonly #run: string;
   readonly #disks: CloudDisks;
   #guests = new Map<VmName, GuestVerdict>();
+  #preparedFrom: readonly PointSource[] = [];
   #mayHaveResources = false;
 
   constructor(plan: RecoveryPlan, cloud: CloudName, run: string) {
@@ -78,7 +79,9 @@ class CloudDrill {
         () => judgeGuests(plan, cloud, new Map(found.map(({ vm, point }) => [vm, point]))));
     }
     this.#mayHaveResources = true;
-    await recordRun({ cloud, run: this.#run });
+    this.#preparedFrom = found.filter(({ vm }) => this.#guests.get(vm)?.kind === 'to-prepare')
+      .map(({ point }) => point.source);
+    await recordRun({ cloud, run: this.#run, preparedFrom: this.#preparedFrom });
     const network = await this.timeline.step(null, 'isolate network',
       () => cloudSteps.isolateNetwork({ cloud, key: { run: this.#run, name: 'network' } }));
     const failures = await walkBootOrder(plan, (planned) =>
@@ -135,8 +138,8 @@ class CloudDrill {
   async cleanUp(): Promise<string[]> {
     const [cloud, run] = [this.#cloud, this.#run];
     if (!this.#mayHaveResources) return [];
-    return removeRun({ cloud, run }).then(() => this.#disks.release()).then(() => [],
-      (error: unknown) => [`resources of ${run} (${failureOf(error).detail}); `
+    return removeRun({ cloud, run }, this.#preparedFrom).then(() => this.#disks.release()).then(
+      () => [], (error: unknown) => [`resources of ${run} (${failureOf(error).detail}); `
         + `run novacron cloud sweep ${cloud}`]);
   }
 

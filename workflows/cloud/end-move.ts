@@ -18,7 +18,7 @@ import { codedFailure, failureOf } from '../failure-of.ts';
 import { patches } from '../patches.ts';
 import { hostSteps, restoreSteps } from '../step-options.ts';
 import { claim, confirmSource, unclaim } from './claims.ts';
-import { recordRun, removeRun } from './runs.ts';
+import { forgetRun, recordRun, removeRun } from './runs.ts';
 import { cloudLedger, cloudSteps, firstCloudSteps, persist, readEntry } from './steps.ts';
 
 /** An entry from while the move was open. */
@@ -127,6 +127,19 @@ export async function undoMove(moving: MovingVm, how: Confirmation): Promise<{
   return { isRunning, failures: [...warnings, ...await cleanUp.run()] };
 }
 
+/** Undoes a move that has lost its workflow, unless that could delete the only copy. */
+export async function undoAbandoned(
+  moving: MovingVm, how: Confirmation,
+): ReturnType<typeof undoMove> {
+  const { vm, cloudMove: { stage } } = moving;
+  const source = stage !== 'revoking' && await confirmSource(moving).catch((error: unknown) => {
+    if (failureOf(error).code !== 'cloud/claimed') throw error;
+  });
+  if (source !== 'deleted') return undoMove(moving, how);
+  throw codedFailure('ownership/refused', 'the source of its terminated move was deleted, so the '
+    + `move may have the only copy; to give that up: novacron cloud abandon ${vm} --fence HOW`);
+}
+
 /** `cloud abandon`: undoes a failed move without its target. */
 export async function abandon(
   { vm, fence }: OperationOf<'abandon'>,
@@ -143,7 +156,14 @@ export async function abandon(
 }
 
 async function removeSource(moving: MovingVm, run: CloudRun): Promise<void> {
-  if (moving.cloudMove.isSourceMarked) await recordRun({ ...run, isSuperseded: true });
+  if (moving.cloudMove.isSourceMarked) {
+    await recordRun({ ...run, isSuperseded: true });
+    // An adoption from now on forgets that record itself.
+    const { adopted = [] } = await cloudLedger.findRunUsers({ runs: [] });
+    const { cloud, instance } = moving.cloud!;
+    const isAdopted = adopted.some((one) => one.cloud === cloud && one.instance === instance);
+    if (isAdopted) return forgetRun(run);
+  }
   await confirmSource(moving);
   await removeRun(run);
 }

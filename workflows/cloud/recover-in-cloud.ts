@@ -115,10 +115,12 @@ class CloudRecovery {
     const ready = await forEachRow(placed, async (item) => {
       const { run, row: { vm }, instanceType, firmware, survey: { point } } = item;
       this.#placed.set(vm, item);
+      const preparedFrom = this.#toPrepare.has(vm) ? [point.source] : [];
       // After the seal the run may have the VM, which another workflow has launched.
-      this.#cleanUps.set(vm, () => (item.row.state === 'unchanged' ? removeRun({ cloud, run })
+      this.#cleanUps.set(vm, () => (item.row.state === 'unchanged'
+        ? removeRun({ cloud, run }, preparedFrom)
         : cloudSteps.sweepRun({ cloud, run, keepVms: true })));
-      await recordRun({ cloud, run });
+      await recordRun({ cloud, run, preparedFrom });
       const disks = await (this.#toPrepare.has(vm)
         ? this.#disks.prepared(vm, point, run) : this.#disks.of(vm, point, run));
       const request = { key: { run, name: vm }, instanceType, firmware, disks };
@@ -129,7 +131,7 @@ class CloudRecovery {
       targetOf: () => cloud,
       record: async ({ survey, prepared }, claim) => void await cloudLedger.recordCloudEvent({
         kind: 'cloud-recover', ...claim, spec: withPlanNames(this.#input.plan, survey.point.spec),
-        cloud: pendingResidence(cloud, prepared),
+        cloud: pendingResidence(cloud, prepared, this.#toPrepare.has(survey.vm)),
       }),
     });
   }

@@ -11,20 +11,26 @@ import type { CloudName } from '../../contracts/cloud/places.ts';
 import type { CloudRun } from '../../contracts/cloud/runs.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
+import type { PointSource } from '../../contracts/recovery/restore.ts';
 import { codedFailure, failureOf, ReportedFailure } from '../failure-of.ts';
 import { patches } from '../patches.ts';
 import { claim } from './claims.ts';
 import type { CloudDisks } from './cloud-disks.ts';
 import { launchAnyType, prepareLaunch, removeAllButPoints } from './launch.ts';
 import { findingFailure, needsOf } from './plan-move.ts';
-import { recordRun, removeRun } from './runs.ts';
+import { discardCopies, recordRun, removeRun } from './runs.ts';
 import { cloudLedger, cloudSteps, firstCloudSteps, newRun } from './steps.ts';
 
 export const recoveryRunPrefix = 'recover';
 
-export const pendingResidence = (cloud: CloudName, prepared: PreparedVm): CloudResidence => ({
+/** A repeated recovery may lack the flag that had the guest prepared, so the launch records it. */
+type RecordedLaunch = PreparedVm & { readonly isGuestPrepared?: true };
+
+export const pendingResidence = (
+  cloud: CloudName, prepared: PreparedVm, isGuestPrepared: boolean | undefined,
+): CloudResidence => ({
   cloud, instance: prepared.key.run, instanceType: prepared.instanceType, run: prepared.key.run,
-  guest: null, launch: JSON.stringify(prepared),
+  guest: null, launch: JSON.stringify({ ...prepared, ...isGuestPrepared && { isGuestPrepared } }),
   ...(patched(patches.replacesLaunches) && { launchStage: 'requested' }),
 });
 
@@ -47,8 +53,12 @@ export class RecoveryLaunch<Result> {
     this.#noteUploads();
   }
 
-  get #prepared(): PreparedVm {
-    return JSON.parse(this.#residence.launch!) as PreparedVm;
+  get #prepared(): RecordedLaunch {
+    return JSON.parse(this.#residence.launch!) as RecordedLaunch;
+  }
+
+  get #preparedFrom(): PointSource[] {
+    return this.#prepared.isGuestPrepared ? [this.#entry.recovery!.point] : [];
   }
 
   get #run(): CloudRun {
@@ -99,7 +109,10 @@ export class RecoveryLaunch<Result> {
   async cleanUp(): Promise<void> {
     const { cloud, run: current } = this.#run;
     await cloudSteps.sweepRun({ cloud, run: current, keepVms: true });
-    for (const run of this.#uploadRuns) if (run !== current) await removeRun({ cloud, run });
+    for (const run of this.#uploadRuns) {
+      if (run !== current) await removeRun({ cloud, run }, this.#preparedFrom);
+    }
+    if (this.#prepared.isGuestPrepared) await discardCopies(this.#run, this.#preparedFrom);
   }
 
   /** A missing mark is no reason to keep the VM down: a move sets it before it relies on it. */
@@ -120,14 +133,15 @@ export class RecoveryLaunch<Result> {
     await cloudSteps.revokeInstance({ cloud, prepared: this.#prepared });
     await (this.#uploadRuns.has(old.run) ? removeAllButPoints(old) : removeRun(old));
     const next = { cloud, run: newRun(recoveryRunPrefix) };
-    await recordRun(next);
+    await recordRun({ ...next, preparedFrom: this.#preparedFrom });
     try {
-      const residence = pendingResidence(cloud, await this.#prepare(next, instanceType));
+      const residence = pendingResidence(
+        cloud, await this.#prepare(next, instanceType), this.#prepared.isGuestPrepared);
       await CancellationScope.nonCancellable(() => cloudLedger.recordCloudEvent(
         { kind: 'cloud-relaunch', vm, run: old.run, cloud: residence }));
       this.#residence = residence;
     } catch (error) {
-      await CancellationScope.nonCancellable(() => removeRun(next));
+      await CancellationScope.nonCancellable(() => removeRun(next, this.#preparedFrom));
       throw error;
     }
     this.#noteUploads();
@@ -135,13 +149,17 @@ export class RecoveryLaunch<Result> {
   }
 
   async #prepare({ cloud, run }: CloudRun, instanceType: string): Promise<PreparedVm> {
-    const [{ vm, recovery }, { firmware, disks }] = [this.#entry, this.#prepared];
+    const { vm, spec, recovery } = this.#entry;
+    const { firmware, disks, isGuestPrepared } = this.#prepared;
     const request = { key: { run, name: vm }, instanceType, firmware, disks };
     // The standby that lent the disks may have been stopped since.
     const listed = await cloudSteps.listResources({ cloud, run: disks[0]!.run });
     const hasDisks = disks.every((disk) => listed.some(({ id }) => id === disk.id));
-    return prepareLaunch(cloud, hasDisks ? request
-      : { ...request, disks: await this.#disks.upload(vm, recovery!.point, run) });
+    if (hasDisks) return prepareLaunch(cloud, request);
+    const source = recovery!.point;
+    const uploaded = await (isGuestPrepared
+      ? this.#disks.prepared(vm, { source, spec }, run) : this.#disks.upload(vm, source, run));
+    return prepareLaunch(cloud, { ...request, disks: uploaded });
   }
 
   /** Release 0.2.0 gave a VM its network without a record, so it may hold clients' writes. */

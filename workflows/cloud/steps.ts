@@ -38,7 +38,7 @@ const withoutStep: {
   readonly [Name in keyof CloudActivities]?: () => Awaited<ReturnType<CloudActivities[Name]>>
 } = {
   checkAccount: () => unchecked, checkSource: () => unchecked, listUnproven: () => [],
-  readHolder: () => null, claimInstance: () => false, confirmClaim: () => undefined,
+  readHolder: () => null, claimInstance: () => false, confirmClaim: () => 'marked',
   unclaimInstance: () => undefined,
   findHelperObstacle: () => noHelper,
   inspectCopy: () => { throw codedFailure('cloud/guest', noHelper); },

@@ -10,9 +10,9 @@ import type { VmName } from '../../contracts/identity.ts';
 import { codedFailure, failureOf, ReportedFailure } from '../failure-of.ts';
 import { patches } from '../patches.ts';
 import { claim, readHolder } from './claims.ts';
-import { undoMove } from './end-move.ts';
+import { undoAbandoned } from './end-move.ts';
 import type { MovingVm } from './end-move.ts';
-import { removeRun } from './runs.ts';
+import { discardCopies, listRuns, removeRun } from './runs.ts';
 import { cloudLedger, cloudSteps, firstCloudSteps } from './steps.ts';
 
 type Request = OperationOf<'sweep'>;
@@ -33,7 +33,7 @@ function productionVms({ run, resources, record }: Found): CloudResource[] {
 /** Read in this order, a run that starts or settles meanwhile is never taken for unused. */
 async function findRuns({ cloud, run: named }: Request): Promise<Found[]> {
   const owned = await firstCloudSteps.listResources({ cloud });
-  const records = patched(patches.recordsCloudRuns) ? await cloudLedger.listRuns({ cloud }) : [];
+  const records = await listRuns(cloud);
   const runs = [...new Set([...owned, ...records].map(({ run }) => run))]
     .filter((run) => run === (named ?? run));
   const { users, settled = [], adopted = [] } = await cloudLedger.findRunUsers({ runs });
@@ -51,15 +51,16 @@ async function findRuns({ cloud, run: named }: Request): Promise<Found[]> {
   });
 }
 
-async function reasonToKeep(found: Found, request: Request): Promise<string | null> {
+async function reasonToKeep(
+  found: Found, request: Request, cluster: string | undefined,
+): Promise<string | null> {
   const [{ run, record, user }, vms] = [found, productionVms(found)];
   if (user !== undefined) return user;
-  let mayBeInUse = false;
+  let mayBeInUse = vms.length > 0 && !record?.isSuperseded;
   for (const { id: instance } of vms) {
     const holder = await readHolder({ cloud: request.cloud, instance });
-    mayBeInUse ||= holder === null || holder === request.takeFrom || !record?.isSuperseded;
-    if (holder === null || holder === request.takeFrom) continue;
-    if (holder !== await cloudLedger.readClusterId()) return `the cluster ${holder}`;
+    if (holder === null || holder === request.takeFrom) mayBeInUse = true;
+    else if (holder !== cluster) return `the cluster ${holder}`;
   }
   if (request.run !== undefined) return null;
   const isUnrecorded =
@@ -75,13 +76,20 @@ async function remove(found: Found, { cloud, takeFrom }: Request): Promise<void>
   if (launch !== undefined) {
     await cloudSteps.revokeInstance({ cloud, prepared: JSON.parse(launch) as PreparedVm });
   }
-  await removeRun({ cloud, run: found.run });
+  await removeRun({ cloud, run: found.run }, found.record?.preparedFrom);
+}
+
+async function removeSurplus(
+  { run, record }: Found, uploads: readonly CloudResource[], { cloud }: Request,
+): Promise<void> {
+  if (uploads.length > 0) await cloudSteps.sweepRun({ cloud, run, keepVms: true });
+  if (record?.preparedFrom?.length) await discardCopies({ cloud, run }, record.preparedFrom);
 }
 
 async function undoIfAbandoned(vm: VmName): Promise<void> {
   const { entry, isAbandoned } = await cloudLedger.readCloudVm({ vm });
   if (!isAbandoned) return;
-  const { isRunning, failures } = await undoMove(entry as MovingVm, { kind: 'ask-once' });
+  const { isRunning, failures } = await undoAbandoned(entry as MovingVm, { kind: 'ask-once' });
   if (isRunning || failures[0] === undefined) return;
   if (patched(patches.recordsCloudRuns)) throw new ReportedFailure(failures[0]);
 }
@@ -97,10 +105,11 @@ export async function sweep(request: Request): Promise<CloudResults['sweep']> {
   };
   const { abandoned } = await cloudLedger.findRunUsers({ runs: [] });
   for (const vm of dryRun ? [] : abandoned) await undoIfAbandoned(vm).catch(note(vm));
+  const cluster = patched(patches.claimsCloudVms) ? await cloudLedger.readClusterId() : undefined;
   const runs: SweptRun[] = [];
   for (const found of await findRuns(request)) {
     const { run, resources } = found;
-    const keptFor = await reasonToKeep(found, request).catch((error: unknown) => {
+    const keptFor = await reasonToKeep(found, request, cluster).catch((error: unknown) => {
       note(run)(error);
       return `a VM whose mark cannot be read (${failureOf(error).detail})`;
     });
@@ -108,9 +117,7 @@ export async function sweep(request: Request): Promise<CloudResults['sweep']> {
     if (resources.length > 0) runs.push({ run, resources, keptFor, surplus });
     if (dryRun) continue;
     if (keptFor === null) await remove(found, request).catch(note(run));
-    else if (surplus.length > 0) {
-      await cloudSteps.sweepRun({ cloud, run, keepVms: true }).catch(note(run));
-    }
+    else if (found.isSettled) await removeSurplus(found, surplus, request).catch(note(run));
   }
   if (failures[0] !== undefined && !dryRun) {
     throw codedFailure(failures[0].code,

@@ -40,7 +40,8 @@ export class Stage {
   private constructor(cloud: TestCloud, name: CloudName, accounts: Accounts, adapter: CloudAdapter) {
     [this.cloud, this.name, this.adapter] = [cloud, name, adapter];
     this.activities = {
-      ...createCloudActivities({ accounts, openRepository: async () => this.site.openRepository() }) as object,
+      ...createCloudActivities(
+        { accounts, openRepository: async () => this.site.openRepository(), readVm: async () => this.site.entry }) as object,
       ...codedActivities(this.site.activities()),
     };
   }

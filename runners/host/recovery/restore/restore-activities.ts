@@ -4,6 +4,7 @@ import type { FunctionActivities } from '../../../../contracts/functions/functio
 import { vmName } from '../../../../contracts/identity.ts';
 import type { RestoreHostActivities } from '../../../../contracts/recovery/restore.ts';
 import { findForWorkflow } from '../../../../lib/repository/find-point.ts';
+import { idIn } from '../../../../lib/repository/vm-history.ts';
 import { keepSnapshot } from '../../../../lib/repository/snapshots.ts';
 import type { HostContext } from '../../host-context.ts';
 import { runHealthCheck } from './health-checks.ts';
@@ -15,8 +16,7 @@ export const restoreSteps = (
 ): Steps<RestoreHostActivities> => ({
   findPoint: async (query, { signal }) => {
     const entry = await ledger.readVm(query.vm);
-    const { id } = [entry?.protection, entry?.formerProtection]
-      .find((known) => known?.repository === query.repository) ?? {};
+    const id = idIn(query.repository, entry);
     const store = await restores.store.open(query.repository, id ?? query.vm, signal);
     return findForWorkflow(store, { ...query, id, entry });
   },

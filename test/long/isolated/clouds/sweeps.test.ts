@@ -3,13 +3,17 @@ import { ApplicationFailure } from '@temporalio/common';
 import { MockActivityEnvironment } from '@temporalio/testing';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { failureFields } from '../../../../contracts/failures.ts';
+import { requestId } from '../../../../contracts/identity.ts';
+import { parseMigrateVmInput } from '../../../../contracts/workflow-input.ts';
+import { migrateWithCloud } from '../../../../workflows/cloud/cloud-move.ts';
 import { manageCloud } from '../../../../workflows/cloud/manage-cloud.ts';
+import { MigrationRun } from '../../../../workflows/migration/migration-run.ts';
 import { clock } from '../../../support/cloud-campaign/clock.ts';
 import { scenarios } from '../../../support/cloud-campaign/scenarios.ts';
 import { repository } from '../../../support/cloud-campaign/site.ts';
 import { Stage } from '../../../support/cloud-campaign/stage.ts';
 import { useWorker } from '../../../support/cloud-campaign/workflow-runtime.ts';
-import { spec, vm } from '../../../support/ledger-fixtures.ts';
+import { hostA, spec, vm } from '../../../support/ledger-fixtures.ts';
 
 vi.mock('node:timers/promises', async (original) =>
   ({ ...await original<object>(), ...await import('../../../support/cloud-campaign/clock.ts') }));
@@ -119,9 +123,37 @@ describe('a move out', () => {
     expect(await stage.adapter.describe(instance)).not.toBeNull();
   });
 
-  it('keeps the only copy if the source was deleted', async () => {
-    before('runHealthCheck', () => stage.adapter.remove({ kind: 'vm', id: instance, run: stage.site.entry!.cloud!.run! }));
-    expect([await scenarios['move out']!.run(stage), stage.cloud.leftovers()]).toEqual([null, []]);
+  it.each([['runHealthCheck', 'committed'], ['confirmClaim', 'stopping']])(
+    'is held if its source is deleted before %s, and only `abandon` undoes it', async (step, heldAt) => {
+      before(step, () => stage.adapter.remove({ kind: 'vm', id: instance, run: stage.site.entry!.cloud!.run! }));
+      const run = new MigrationRun(parseMigrateVmInput(
+        { vm, target: hostA, cloud: { guest: 'trust' } }, { runId: requestId('held'), isScheduled: false }));
+      await Promise.race([migrateWithCloud(run), vi.waitUntil(() => run.isPaused, 120_000)]);
+      expect(run.status.waitingFor?.what).toContain('novacron migration resume');
+      // This site takes every workflow for terminated.
+      expect(await stage.sweep()).toMatchObject({ detail: expect.stringContaining('only copy') });
+      expect(stage.site.entry!.cloudMove?.stage).toBe(heldAt);
+      expect((await manageCloud({ op: 'abandon', vm, fence: 'it is off' })).result).toMatchObject({ isRunning: false });
+    });
+
+  it('leaves no sweep a source that was adopted, and then released with its mark', async () => {
+    before('awaitFilled', () => before('sweepRun', deny));
+    await scenarios['move out']!.run(stage);
+    // This site's ledger shows only one VM.
+    stage.activities['recordCloudEvent'] = async () => null;
+    expect((await manageCloud({ op: 'adopt', cloud: stage.name, instance, vm })).result)
+      .toMatchObject({ warnings: [{ code: 'vm/not-running' }] });
+    expect(await stage.sweep()).toBeNull();
+    expect(await stage.adapter.describe(instance)).not.toBeNull();
+  });
+
+  it('does not delete a source that was adopted while the disks filled', async () => {
+    const { cloud } = stage.site.entry!;
+    before('awaitFilled', () => call('recordCloudEvent',
+      { kind: 'cloud-adopt', vm: 'old', spec: { ...spec(), name: 'old', nics: [] }, cloud: { ...cloud, run: null } }));
+    await scenarios['move out']!.run(stage);
+    expect(stage.site.entry!.lastCloudMove?.end).toBe('settled');
+    expect(await stage.adapter.describe(instance)).not.toBeNull();
   });
 
   it('leaves a source that it could not delete to the next sweep', async () => {
@@ -140,6 +172,27 @@ it('a refused adoption gives the mark back', async () => {
   const { failure } = await manageCloud(
     { op: 'adopt', cloud: stage.name, instance, vm, takeFrom: otherCluster, throwOnFailure: false });
   expect([failure?.code, await stage.adapter.holder(instance)]).toEqual(['cloud/denied', otherCluster]);
+});
+
+it('takes only a VM that still runs when it has the new mark', async () => {
+  const { instance } = await moveInAndRelease();
+  await takeOver(instance);
+  stage.activities['specifyAdoptedVm'] = async () => spec();
+  const take = () =>
+    manageCloud({ op: 'adopt', cloud: stage.name, instance, vm, takeFrom: otherCluster, throwOnFailure: false });
+  before('claimInstance', () => stage.adapter.stop(instance, true));
+  expect([(await take()).failure?.code, await stage.adapter.holder(instance)]).toEqual(['cloud/claimed', otherCluster]);
+  await stage.adapter.start(instance);
+  expect((await take()).result).toMatchObject({ warnings: [{ detail: expect.stringContaining('stop, start or delete') }] });
+});
+
+it('asks once for the id of the cluster, however many VMs it keeps', async () => {
+  const readClusterId = vi.fn(stage.activities['readClusterId']);
+  Object.assign(stage.activities, {
+    readClusterId, readHolder: async () => otherCluster,
+    listResources: async () => ['a', 'b'].map((id) => ({ kind: 'vm', id, run: `move-${id}` })),
+  });
+  expect([await stage.sweep(), readClusterId.mock.calls.length]).toEqual([null, 1]);
 });
 
 it('keeps a VM whose mark cannot be read, and sweeps the rest', async () => {

@@ -136,6 +136,19 @@ describe('a standby', () => {
     expect(added()).toEqual([]);
   });
 
+  it('takes no point of a namesake, and neither does a drill', async () => {
+    const { name, cloud, clouds, added } = at('gcp');
+    await addPoint(stage, 'twin');
+    await clouds.adopt(name, await cloud.createForeignVm([diskFile]), { as: 'twin' });
+    const plan = writePlan(stage, name, ['twin']);
+    expect(JSON.stringify(await stage.ask('drill', 'run', plan))).toContain('are of another twin');
+    await clouds.standbys.start(plan);
+    await failsWith(plan, 'repository/no-point');
+    await clouds.standbys.stop(plan);
+    await clouds.release('twin');
+    expect(added()).toEqual([]);
+  });
+
   it('states its cost, and pauses above its limit or while replaced disks pile up', async () => {
     const { name, cloud, clouds, added } = at('aws');
     const plan = writePlan(stage, name, ['dear']);
@@ -196,6 +209,7 @@ describe('beside another cluster', () => {
     await clouds.release('prize');
     await expect(clouds.adopt(name, instance, { as: 'prize' })).rejects.toMatchObject({ code: 'cloud/claimed' });
     expect((await clouds.sweep(name, { run: run! })).runs).toMatchObject([{ keptFor: `the cluster ${otherCluster}` }]);
+    await adapter.start(instance);
     await clouds.adopt(name, instance, { as: 'prize', takeFrom: otherCluster });
     expect(await obstacles()).toEqual([]);
     await clouds.release('prize');
@@ -203,6 +217,28 @@ describe('beside another cluster', () => {
     await clouds.sweep(name, { run: run! });
     expect(added()).toEqual([]);
   });
+});
+
+it.each(['resume', 'cancel'])('a move whose source is deleted waits in isolation for %s', async (command) => {
+  const [from, to, vm] = [at('aws'), at('azure'), `to-${command}`];
+  await addPoint(stage, vm);
+  await recover(writePlan(stage, from.name, [vm]), from.name);
+  const [{ instance: id, run }, adapter] = [await residenceOf(vm), await openCloud(from.cloud.config)];
+  to.cloud.faults.onRequest = async (_, { body }) => {
+    if (body.includes('"vmSize"')) await adapter.remove({ kind: 'vm', id, run: run! });
+    return undefined;
+  };
+  const move = await stage.novacron.migrations.submit(vm, { to: to.name, trustGuest: true });
+  await expect.poll(async () => (await move.progress()).status.waitingFor?.what, waiting)
+    .toContain(`novacron migration ${command} ${vm}`);
+  const networks = () => to.cloud.runningVms().map((one) => to.cloud.canSendOut(one));
+  expect(networks()).toEqual([false]);
+  await stage.ask('migration', command, vm);
+  expect([await move.wait(), networks()]).toMatchObject(
+    command === 'resume' ? [{ kind: 'completed', warnings: [] }, [true]] : [{ kind: 'failed', runsOn: null }, []]);
+  await recordLabHistory(stage.services, 'cloud-move-held', `WorkflowId = "${move.id}"`);
+  await remove(vm);
+  expect([from.added(), to.added()]).toEqual([[], []]);
 });
 
 it('a move is abandoned while its target is out of reach, and the next one takes the next type', async () => {

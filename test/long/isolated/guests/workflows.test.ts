@@ -1,6 +1,7 @@
 /** When workflows refuse a guest. They run as in the error campaign, with scripted answers of the helper. */
 import { MockActivityEnvironment } from '@temporalio/testing';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { sweep } from '../../../../cloud-adapters/index.ts';
 import type { GuestCopy } from '../../../../contracts/cloud/activities.ts';
 import type { GuestFacts, GuestMode } from '../../../../contracts/cloud/guest.ts';
 import type { FailureCode } from '../../../../contracts/failures.ts';
@@ -137,6 +138,35 @@ describe('a plan', () => {
   it('recovers a prepared copy', async () => {
     expect(await recover('prepare')).toMatchObject({ state: 'healthy' });
     expect(bootedDisk()).toBe('point 99');
+  });
+
+  /** The runs that have a prepared copy in the repository. */
+  function watchCopies(): Set<string> {
+    const [runs, prepareCopy] = [new Set<string>(), stage.activities['prepareCopy']!];
+    Object.assign(stage.activities, {
+      prepareCopy: (input: GuestCopy) => prepareCopy(input).finally(() => runs.add(input.run)),
+      releasePoints: async ({ run }: GuestCopy) => runs.delete(run),
+    });
+    return runs;
+  }
+
+  it('prepares the copy again for a relaunch without uploads, and keeps none', async () => {
+    const copies = watchCopies();
+    stage.cloud.faults.hasCapacity = false;
+    expect(await recover('prepare')).toMatchObject({ state: 'sealed' });
+    for (const run of [...stage.site.runs.keys()].toReversed()) await sweep(stage.adapter, run, { keepVms: true });
+    stage.cloud.faults.hasCapacity = true;
+    expect(await recover()).toMatchObject({ state: 'healthy' });
+    expect([bootedDisk(), copies.size]).toEqual(['point 99', 0]);
+  });
+
+  it.each(['drill', 'recovery'])('leaves a copy that its %s could not delete to the sweep', async (kind) => {
+    const [copies, releasePoints] = [watchCopies(), stage.activities['releasePoints']!];
+    fail('releasePoints');
+    await (kind === 'drill' ? drillInCloud({ plan: planWith('prepare'), tag: 'a', site: stage.name }) : recover('prepare'));
+    expect(copies.size).toBe(1);
+    stage.activities['releasePoints'] = releasePoints;
+    expect([await stage.sweep(), copies.size]).toEqual([null, 0]);
   });
 
   it('recovers with a warning if the helper fails', async () => {
