@@ -4,6 +4,7 @@
  *
  * Each connection carries one JSON line of request and one of reply. After its reply, `console`
  * carries the raw bytes of the serial console, or of VNC, both ways until either side closes.
+ * `upload` carries the image's bytes, which are answered by lines of progress and a second reply.
  */
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
@@ -17,6 +18,7 @@ import { isVmName } from '../contracts/identity.ts';
 import type { VmName } from '../contracts/identity.ts';
 import { vmSpec } from '../contracts/runner.ts';
 import { hostRead, readAnswerBytesMax, type HostRead } from '../contracts/status/host-reads.ts';
+import { imageUpload } from '../contracts/status/inventory.ts';
 import { encodeLine, readMessage } from '../lib/rpc/exchange.ts';
 import { FrameError } from '../lib/rpc/frames.ts';
 
@@ -26,7 +28,7 @@ export const localLineBytesMax = 512 * 1024;
 const answerTimeoutMs = 5_000;
 const stopTimeoutMs = 10 * 60_000;
 
-/** ALPN name on the peer port, where an operator may send only `console` and `read`. */
+/** ALPN name on the peer port, which serves an operator only consoles, reads and images. */
 export const consoleProtocol = 'novacron-console';
 
 /** File in a runner's runtimeDir that keeps guests off after `shutdown`. */
@@ -48,6 +50,8 @@ export const localRequest = z.discriminatedUnion('op', [
     screen: z.literal(true).optional(),
   }),
   z.strictObject({ version: z.literal(1), op: z.literal('read'), query: hostRead }),
+  imageUpload.extend({ version: z.literal(1), op: z.literal('upload') }),
+  z.strictObject({ version: z.literal(1), op: z.literal('delete-image'), path: z.string() }),
   z.strictObject({ version: z.literal(1), op: z.literal('files'), vm }),
   z.strictObject({ version: z.literal(1), op: z.literal('baselines') }),
   z.strictObject({
@@ -69,6 +73,7 @@ export const localRequest = z.discriminatedUnion('op', [
   }),
 ]);
 export type LocalRequest = z.infer<typeof localRequest>;
+export type ImageRequest = Extract<LocalRequest, { op: 'upload' | 'delete-image' }>;
 
 /** One VM as its host sees it. */
 export const localVm = z.strictObject({
@@ -125,15 +130,15 @@ const failureAnswer = z.strictObject({
   version: z.literal(1), ok: z.literal(false),
   failure: z.looseObject({ code: z.string().refine(isFailureCode), detail: z.string() }),
 });
+const agreed = z.strictObject({ version: z.literal(1), ok: z.literal(true) });
 const answerOf = {
+  finish: agreed, console: agreed, upload: agreed, 'delete-image': agreed,
   list: z.strictObject({ version: z.literal(1), ok: z.literal(true), vms: z.array(localVm) }),
   status: z.strictObject({ version: z.literal(1), ok: z.literal(true), status: localStatus }),
-  finish: z.strictObject({ version: z.literal(1), ok: z.literal(true) }),
   stop: z.strictObject({ version: z.literal(1), ok: z.literal(true),
     runState: localVm.shape.runState }),
   shutdown: z.strictObject({ version: z.literal(1), ok: z.literal(true),
     vms: z.array(guestShutdown) }),
-  console: z.strictObject({ version: z.literal(1), ok: z.literal(true) }),
   read: z.strictObject({ version: z.literal(1), ok: z.literal(true), answer: z.unknown() }),
   files: localVmFiles.extend({ version: z.literal(1), ok: z.literal(true) }),
   baselines: z.strictObject({ version: z.literal(1), ok: z.literal(true),
@@ -189,6 +194,10 @@ export async function readFromHost(
   const request = { version: 1, op: 'read', query } as const;
   return (await exchange<'read'>(socket, host, request, answerTimeoutMs)).answer;
 }
+
+export const requestImageChange = (
+  socket: Socket, host: string, request: ImageRequest,
+): Promise<unknown> => exchange(socket, host, request, answerTimeoutMs);
 
 export type ConsoleOptions = Pick<LocalRequest & { op: 'console' }, 'history' | 'screen'>;
 

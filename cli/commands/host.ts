@@ -3,10 +3,11 @@ import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import type { Host } from '../../client/hosts.ts';
 import {
-  cordonHost, getHost, listHosts, readmitHost, removeHost, uncordonHost,
+  cordonHost, getHost, getHostResources, listHosts, readmitHost, removeHost, uncordonHost,
 } from '../../client/operations/hosts.ts';
 import { isEdge } from '../../contracts/edge/host.ts';
 import type { HostStatus } from '../../contracts/gossip-view.ts';
+import type { HostResources } from '../../contracts/status/inventory.ts';
 import { formatBytes, formatMillis, type Bytes } from '../../contracts/units.ts';
 import { enrolHost } from '../../lib/pki/authority-client.ts';
 import type { Context } from '../context.ts';
@@ -101,11 +102,23 @@ async function joinHost(
   };
 }
 
+function resources({ storage, networks }: HostResources): CommandResult {
+  const size = (value: number | null): string => (value === null ? '-' : formatBytes(value));
+  return { exitCode: exitCodes.ok, fields: { storage, networks }, lines: [
+    ...table(['STORAGE', 'FREE', 'SIZE', 'PATH'],
+      storage.map((one) => [one.use, size(one.freeBytes), size(one.totalBytes), one.path])),
+    '',
+    ...table(['SEGMENT', 'BRIDGE', 'VLAN', 'LINK'],
+      networks.map(({ segment, bridge, vlan = '-', link }) => [segment, bridge, `${vlan}`, link])),
+  ] };
+}
+
 export function addHostCommands(program: Command, context: Context): void {
   const { act, offer } = context;
   const group = program.command('host').description('list, cordon, drain, join and remove hosts');
   offer(listHosts, list);
   offer(getHost, show);
+  offer(getHostResources, resources);
   offer(cordonHost, ({ changed }, { host }) =>
     done({ host, cordoned: true, changed }, `${host} takes no new VMs`));
   offer(uncordonHost, ({ changed }, { host }) =>

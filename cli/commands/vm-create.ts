@@ -8,18 +8,22 @@ import { specRules, valueWarnings } from '../../client/input/value-warnings.ts';
 import { createVm } from '../../client/operations/vms.ts';
 import { repeated } from '../../client/parse.ts';
 import { CodedError } from '../../contracts/failures.ts';
+import {
+  installDiskSize, isIsoName, specOfChoices, userDataOfKeys,
+} from '../../contracts/guest/new-vm.ts';
 import { checkInput } from '../../contracts/input/problems.ts';
 import { parseVmRequest, vmRequest, type VmSpecInput } from '../../contracts/input/vm-request.ts';
 import {
   absolutePath, readInputFile, readInputText, withAbsolutePaths,
 } from '../../lib/input-file.ts';
-import { listOf, type Context } from '../context.ts';
+import type { Context } from '../context.ts';
 import { labelChangesOf, placementOf, placementOptions } from './placement/labels.ts';
 import type { PlacementFlags } from './placement/labels.ts';
 
 /** Each option that replaces a spec file: its argument, its help and its field in the spec. */
 const specOptions = {
   image: ['--image <file>', 'disk image to boot: raw, qcow2, VMDK, VHDX, VHD or VDI', 'image'],
+  iso: ['--iso <file>', `ISO to install from; adds a screen and a ${installDiskSize} disk`, 'iso'],
   memory: ['--memory <size>', 'memory, e.g. 2G', 'memory'],
   vcpus: ['--vcpus <count>', 'number of vCPUs; default 1', 'vcpuCount'],
   diskSize: ['--disk-size <size>', 'size of the disk; default: that of the image', 'size'],
@@ -37,10 +41,11 @@ type SpecOptions = { readonly [Key in keyof typeof specOptions]?: string | undef
 
 export type CreateOptions = SpecOptions & { readonly name?: string; readonly spec?: string };
 
+const conflicts: Readonly<Record<string, string[]>> = { sshKey: ['userData'], iso: ['image'] };
+
 export function addCreateOptions(command: Command): Command {
-  for (const [flags, help] of Object.values(specOptions)) {
-    const others = flags.startsWith('--ssh-key') ? ['spec', 'userData'] : ['spec'];
-    command.addOption(new Option(flags, help).conflicts(others));
+  for (const [key, [flags, help]] of Object.entries(specOptions)) {
+    command.addOption(new Option(flags, help).conflicts(['spec', ...conflicts[key] ?? []]));
   }
   const label = new Option('--label <key=value>', 'label; repeatable').argParser(repeated);
   for (const option of [label, ...placementOptions()]) command.addOption(option.conflicts('spec'));
@@ -50,36 +55,30 @@ export function addCreateOptions(command: Command): Command {
 }
 
 /** The option behind a field of the spec, for errors. */
-function optionOf(path: readonly PropertyKey[]): string | undefined {
-  const keys = path.map((key) => (key === 'sourceImage' ? 'image' : key));
+const optionOf = (source: 'image' | 'iso') => (path: readonly PropertyKey[]) => {
+  const keys = path.map((key) => (key === 'sourceImage' ? source : key));
   return Object.values(specOptions).findLast(([, , field]) => keys.includes(field))?.[0]
     .split(' ')[0];
-}
+};
 
-/** JSON is YAML, and keeps the comment of a key as text. */
-function userDataOfKeys(file: string): string {
-  const keys = readInputText(file).split('\n').map((line) => line.trim())
-    .filter((line) => line !== '' && !line.startsWith('#'));
-  if (keys.length > 0 && keys.every((key) => /(^|\s)(ssh|ecdsa|sk)-\S+ AAAA\S+/.test(key))) {
-    return `#cloud-config\nssh_authorized_keys: ${JSON.stringify(keys)}\n`;
-  }
+const sourceOf = ({ iso }: SpecOptions) => (iso === undefined ? 'image' : 'iso');
+
+function readKeys(file: string): string {
+  const userData = userDataOfKeys(readInputText(file));
+  if (userData !== null) return userData;
   throw new CodedError('input/invalid',
     `--ssh-key: ${file} is not an OpenSSH public key; name a file such as ~/.ssh/id_ed25519.pub`);
 }
 
-function specOfOptions(name: string | undefined, options: SpecOptions, folder: string): unknown {
-  const { memory, vcpus, diskSize, firmware, segment, address, gateway, dns } = options;
-  const { image, sshKey, userData, autonomy } = options;
-  const nic = { segment, address, gateway, nameServers: dns && listOf(dns) };
+function specOfOptions(options: CreateOptions, folder: string): unknown {
+  const { sshKey, userData, autonomy, guestAgent, label } = options;
   const cloudInitUserData = sshKey === undefined
     ? userData && readInputText(absolutePath(userData, folder))
-    : userDataOfKeys(absolutePath(sshKey, folder));
-  return checkInput({ schema: vmRequest, source: 'vm create', fieldName: optionOf, value: {
-    name, memory, vcpuCount: vcpus, autonomy, guestAgent: options.guestAgent,
-    labels: options.label && labelChangesOf(options.label), placement: placementOf(options),
-    disks: image && [{ sourceImage: image, size: diskSize }],
-    nics: Object.values(nic).some((value) => value !== undefined) ? [nic] : undefined,
-    boot: { firmware, cloudInitUserData },
+    : readKeys(absolutePath(sshKey, folder));
+  const fieldName = optionOf(sourceOf(options));
+  return checkInput({ schema: vmRequest, source: 'vm create', fieldName, value: {
+    ...specOfChoices({ ...options, cloudInitUserData }), autonomy, guestAgent,
+    labels: label && labelChangesOf(label), placement: placementOf(options),
   } });
 }
 
@@ -95,13 +94,17 @@ function specOfFile(name: string | undefined, file: string, warn: Context['warn'
 export async function creationOf(
   { world, backend, warn }: Context, input: InputOf<typeof createVm>, options: CreateOptions,
 ): Promise<InputOf<typeof createVm>> {
-  const { name, spec: file, image } = options;
+  const source = sourceOf(options);
+  const { name, spec: file, [source]: image } = options;
   const folder = world.workingDirectory;
   if (file !== undefined) {
     return { ...input, spec: specOfFile(name, resolve(folder, file), warn) as VmSpecInput };
   }
   // Checked first, with a stand-in for the image, so that a mistake costs no copy.
-  specOfOptions(name, { ...options, image: image && '/image' }, folder);
+  specOfOptions({ ...options, [source]: image && '/image' }, folder);
+  if (isIsoName(options.image ?? '')) {
+    warn?.([`--image makes ${image} the VM's hard disk; to install from it, use --iso`]);
+  }
   const [path, { hosts }] = [absolutePath(image ?? '', folder), await backend.config()];
   const mayBeElsewhere = isAbsolute(image ?? '/') || Object.values(hosts).some(
     ({ imageDirectories }) => imageDirectories?.some((root) => path.startsWith(join(root, '/'))));
@@ -111,6 +114,6 @@ export async function creationOf(
   }
   const imported = await importImage({ path, host: input.host }, hosts,
     (copy) => world.stderr.write(`copying the image to ${copy}\n`));
-  const spec = specOfOptions(name, { ...options, image: imported.path }, folder);
+  const spec = specOfOptions({ ...options, [source]: imported.path }, folder);
   return { ...input, spec: spec as VmSpecInput, host: imported.host };
 }

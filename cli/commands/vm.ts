@@ -4,12 +4,13 @@ import type { InputOf } from '../../client/definition.ts';
 import { explainEntry, explanationLines } from '../../client/diagnosis/explain.ts';
 import type { LifecycleRun } from '../../client/lifecycle.ts';
 import {
-  abandonVm, createVm, deleteVm, getVm, listVms, resolveVm, startVm, stopVm,
+  abandonVm, createVm, deleteVm, getVm, getVmAddresses, listVms, resolveVm, startVm, stopVm,
 } from '../../client/operations/vms.ts';
 import type { Vm } from '../../client/vms.ts';
 import { epochText } from '../../contracts/epoch.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { hardwareWords } from '../../contracts/guest/hardware.ts';
+import type { GuestAddresses } from '../../contracts/status/inventory.ts';
 import { formatBytes } from '../../contracts/units.ts';
 import { readVmName, type Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
@@ -66,6 +67,16 @@ function show(context: Context, found: Vm, isSpecOnly?: boolean): CommandResult 
   };
 }
 
+const addresses = (found: GuestAddresses, { vm }: { vm: string }): CommandResult => ({
+  exitCode: exitCodes.ok, fields: { vm, ...found },
+  lines: [
+    ...(found.addresses.length === 0 ? ['no address is known'] : table(['ADDRESS', 'CARD', 'FROM'],
+      found.addresses.map(({ address, card, source }) => [address, card ?? '-', source]))),
+    ...(found.problem === null ? [] : [found.problem]),
+    ...(found.isDisconnected ? [`its network is off until \`novacron vm connect ${vm}\``] : []),
+  ],
+});
+
 export function addVmCommands(program: Command, context: Context): void {
   const { offer, offerWith } = context;
   const follow = (run: LifecycleRun): Promise<CommandResult> => followStep(context, run);
@@ -73,9 +84,10 @@ export function addVmCommands(program: Command, context: Context): void {
   offer(listVms, list);
   offer(getVm, (found, _, { spec }: { spec?: boolean }) => show(context, found, spec))
     .option('--spec', 'print only the stored spec, as a spec file');
+  offer(getVmAddresses, addresses);
   addCreateOptions(offerWith(createVm, async (input, own: CreateOptions) =>
     follow(await createVm.run(context, await creationOf(context, input, own)))))
-    .description('create a VM from an image or a spec file (docs/reference/vm-spec.md)');
+    .description('create a VM from an image, an ISO or a spec file (docs/reference/vm-spec.md)');
   addImportCommands(vm, context);
   offer(startVm, follow);
   offer(stopVm, follow);

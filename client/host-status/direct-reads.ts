@@ -26,7 +26,7 @@ type Services = Pick<Backend, 'config' | 'ledger' | 'temporal'>;
 const connectMsMax = 2_000;
 export const hostsAtOnce = 32;
 
-async function connectToRunner(backend: Services, facts: HostFacts): Promise<Socket | null> {
+export async function connectToRunner(backend: Services, facts: HostFacts): Promise<Socket | null> {
   const { hosts, tls, revokedPath } = await backend.config();
   const socketPath = hosts[facts.name]?.localSocket;
   if (socketPath !== undefined) {

@@ -2,8 +2,10 @@
 import * as resources from '../../contracts/api/resources.ts';
 import * as results from '../../contracts/api/results/index.ts';
 import { rethrowOutdatedLedger } from '../../contracts/outdated-ledger.ts';
+import { hostResources } from '../../contracts/status/inventory.ts';
 import { listOperation, operation } from '../definition.ts';
 import { readEdgeHosts, readEdgeReport } from '../edge/edge-hosts.ts';
+import { readResources } from '../host-status/inventory.ts';
 import { findHost, readHosts, type Host } from '../hosts.ts';
 import { requireKnown } from '../ledger/known-names.ts';
 import { proposeOne } from '../ledger/propose-one.ts';
@@ -23,6 +25,12 @@ export const getHost = operation({
   summary: 'Show a host\'s resources and VMs',
   perform: async (context, { host }) => findHost(host, await readHosts(context)),
   present: hostOf, output: resources.host,
+});
+
+export const getHostResources = operation({
+  route: 'GET /v1/hosts/{host}/resources', command: 'host resources <host>', ...reading,
+  summary: 'Show a host\'s storage and networks',
+  perform: (context, { host }) => readResources(context, host), output: hostResources,
 });
 
 const cordoning = (verb: 'cordon' | 'uncordon', summary: string) => operation({

@@ -8,11 +8,14 @@ import { CodedError } from '../../contracts/failures.ts';
 import { specChanges, type SpecChanges } from '../../contracts/guest/edit.ts';
 import { checkInput } from '../../contracts/input/problems.ts';
 import { parseVmRequest, vmRequest, type VmSpecInput } from '../../contracts/input/vm-request.ts';
+import type { VmSpec } from '../../contracts/runner.ts';
+import { guestAddresses } from '../../contracts/status/inventory.ts';
 import type { VmLogs } from '../../contracts/vm-lifecycle.ts';
 import { listOperation, longOperation, operation, startRunFor } from '../definition.ts';
 import { why } from '../diagnosis/why.ts';
 import { ofNewerLedger } from '../failure-of-error.ts';
 import { readLogsDirectly } from '../host-status/direct-reads.ts';
+import { readAddresses } from '../host-status/inventory.ts';
 import { field, required, withDefault } from '../input/field.ts';
 import * as kinds from '../input/kinds.ts';
 import { completedStep, endOfStep } from '../lifecycle.ts';
@@ -26,6 +29,7 @@ const result = results.lifecycleOutcome;
 
 const summaryOf = ({ entry: { spec, protection, cloud }, ...vm }: Vm) => ({
   ...vm, project: spec.project, repository: protection?.repository, cloud: cloud?.cloud,
+  labels: spec.labels,
   addresses: spec.nics.flatMap(({ address }) => address ?? []),
 });
 
@@ -51,9 +55,15 @@ export const getVm = operation({
   present: (vm) => {
     const { spec } = vm.entry;
     const boot = { ...spec.boot, cloudInitUserData: undefined };
-    return { ...summaryOf(vm), spec: { ...spec, boot } };
+    return { ...summaryOf(vm), spec: { ...spec, boot } as VmSpec };
   },
   output: resources.vm,
+});
+
+export const getVmAddresses = operation({
+  route: 'GET /v1/vms/{vm}/addresses', command: 'vm addresses <vm>', ...ownVm, access: 'read',
+  summary: 'Show the IP addresses that a VM\'s guest agent reports',
+  perform: (context, { vm }) => readAddresses(context, vm), output: guestAddresses,
 });
 
 export const createVm = longOperation({

@@ -5,6 +5,8 @@ import { link, mkdir, open, readdir, rm } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { CodedError } from '../../contracts/failures.ts';
+import type { Ledger } from '../../contracts/ownership.ts';
+import { checksumPattern, imageNamePattern } from '../../contracts/status/inventory.ts';
 import { fileKey } from '../../contracts/vm-index/query.ts';
 import { flushDirectory } from '../../lib/atomic-file.ts';
 import { findImageProblem } from '../../lib/image/damage.ts';
@@ -54,9 +56,9 @@ async function inspect(path: string): Promise<Image & { readonly problem?: strin
       ...header.extents && { problem: 'it is a VMDK descriptor, whose data is in other files' } } };
 }
 
-async function list(context: ClientContext): Promise<readonly Image[]> {
+export async function listImagesIn(directories: readonly string[]): Promise<readonly Image[]> {
   const images: Image[] = [];
-  for (const directory of (await localImageHost(context)).imageDirectories) {
+  for (const directory of directories) {
     for (const entry of await readdir(directory, { withFileTypes: true }).catch(() => [])) {
       if (!entry.isFile() || entry.name.startsWith('.')) continue;
       const { problem: _problem, ...image } = await inspect(join(directory, entry.name));
@@ -92,7 +94,7 @@ async function requireChecksum(path: string, checksum: string, name: string): Pr
   const hash = createHash(checksum.length === 64 ? 'sha256' : 'sha512');
   await pipeline(createReadStream(path), hash);
   const found = hash.digest('hex');
-  if (found === checksum) return;
+  if (found === checksum.toLowerCase()) return;
   throw new CodedError('vm/image-refused', `${name}: its checksum is ${found}, not ${checksum}`);
 }
 
@@ -101,20 +103,29 @@ async function add(context: ClientContext, source: string, options: AddImageOpti
   const url = /^https?:/i.test(source) && URL.canParse(source) ? new URL(source) : null;
   const { name = basename(url?.pathname ?? source), signal = context.closed } = options;
   const checksum = options.checksum?.toLowerCase().replace(/^sha(256|512):/, '');
-  if (!/^\w[\w.-]{0,199}$/.test(name)) {
+  if (!imageNamePattern.test(name)) {
     throw invalid(`${name}: choose a name of letters, digits, '.', '_' and '-' with --name`);
   }
-  if (checksum === undefined ? url !== null : !/^([0-9a-f]{64}){1,2}$/.test(checksum)) {
+  if (checksum === undefined ? url !== null : !checksumPattern.test(checksum)) {
     throw invalid("--checksum needs the image's SHA-256 or SHA-512, in hexadecimal");
   }
   if (url === null && !existsSync(source)) throw invalid(`${source}: there is no such file`);
   const { directory } = await localImageHost(context);
+  return storeImage(directory, { name, checksum, signal }, (partial) => (url === null
+    ? copyUnchanged(source, partial, signal) : download(url, partial, signal, options.onProgress)));
+}
+
+/** `write` makes a hidden file, which gets its name once it has passed the checks. */
+export async function storeImage(
+  directory: string,
+  { name, checksum, signal }: { name: string; checksum?: string | undefined; signal: AbortSignal },
+  write: (partial: string) => Promise<void>,
+): Promise<Image> {
   const [path, partial] = [join(directory, name), join(directory, `.${randomUUID()}`)];
-  if (existsSync(path)) throw invalid(`${path} exists; delete it, or choose another --name`);
+  if (existsSync(path)) throw invalid(`${path} exists; delete it, or choose another name`);
   await mkdir(directory, { recursive: true });
   try {
-    await (url === null ? copyUnchanged(source, partial, signal)
-      : download(url, partial, signal, options.onProgress));
+    await write(partial);
     if (checksum !== undefined) await requireChecksum(partial, checksum, name);
     const { problem: ofHeader, ...image } = await inspect(partial);
     const problem = ofHeader ?? await findImageProblem(partial, { name, signal });
@@ -131,11 +142,13 @@ async function add(context: ClientContext, source: string, options: AddImageOpti
   }
 }
 
-async function remove(context: ClientContext, name: string): Promise<Image> {
-  const image = (await list(context)).find((one) => one.name === name || one.path === name);
+export async function removeImage(
+  directories: readonly string[], ledger: Pick<Ledger, 'listVms'>, name: string,
+): Promise<Image> {
+  const image = (await listImagesIn(directories)).find((one) => [one.name, one.path].includes(name));
   if (image === undefined) throw invalid(`there is no image ${name}; see \`novacron image list\``);
   // A failover boots such a VM from the new host's copy.
-  const entries = await (await context.backend.ledger()).listVms({ keys: [fileKey(image.path)] });
+  const entries = await ledger.listVms({ keys: [fileKey(image.path)] });
   const user = entries.find(({ phase, spec: { boot } }) => phase !== 'absent'
     && boot.kind === 'kernel' && [boot.kernel, boot.initrd].includes(image.path));
   if (user !== undefined) throw invalid(`${user.vm} boots from ${image.path}`);
@@ -144,7 +157,8 @@ async function remove(context: ClientContext, name: string): Promise<Image> {
 }
 
 export const imagesOf = (context: ClientContext): Images => ({
-  list: () => list(context),
+  list: async () => listImagesIn((await localImageHost(context)).imageDirectories),
   add: (source, options = {}) => add(context, source, options),
-  delete: (name) => remove(context, name),
+  delete: async (name) => removeImage(
+    (await localImageHost(context)).imageDirectories, await context.backend.ledger(), name),
 });

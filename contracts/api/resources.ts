@@ -32,6 +32,11 @@ export const operationView = z.object({
 }).meta({ id: 'Operation' });
 export type OperationView = z.infer<typeof operationView>;
 
+export const runningOperation = operationView
+  .pick({ id: true, kind: true, workflowId: true, startedAtMs: true })
+  .extend({ vm: text.optional(), project: text.optional(), actor: text.optional() })
+  .meta({ id: 'RunningOperation' });
+
 export const change = z.object({ changed: z.boolean().describe('False if it was so already') })
   .meta({ id: 'Change' });
 
@@ -42,6 +47,7 @@ export const vm = z.object({
   hostSilentSinceMs: ms.nullable(), project: text.optional(),
   addresses: texts, repository: text.optional().describe('Set if the VM is protected'),
   cloud: text.optional().describe('Set if the VM is in a cloud'),
+  labels: z.record(text, text).optional(),
   spec: details.optional().describe('Only for a single VM, and without cloud-init data'),
 }).meta({ id: 'Vm' });
 
@@ -95,11 +101,20 @@ export const protection = z.object({
   reportAgeMs: ms.optional(), recoveryRisk: failure.optional(), excludedDisks,
 }).meta({ id: 'Protection' });
 
+export const strandedVm = z.object({
+  vm: text, host: text, silentForMs: ms, desired: text, repository: textOrNull,
+  action: text.describe('`recover`, `failover`, or `wait` if only its own host can start it'),
+  needs: text.describe('What you must state of its host: `nothing`, `fence` or `host-destroyed`'),
+  pointAgeMs: ms.nullable().describe('Of the point that a recovery would boot'),
+  pointFailure: failureOrNull,
+}).meta({ id: 'StrandedVm' });
+
 const earlierVm = z.boolean().optional().describe('It belongs to an earlier VM of the same name');
 
 export const point = z.object({
   repository: text, branch: text, sequence: z.int(), capturedAtMs: ms, storedAtMs: ms,
   consistency: text, changedBytes: z.int(), salvage: z.boolean(), earlierVm, excludedDisks,
+  isRequested: z.boolean().optional().describe('A backup has asked for it'),
 }).meta({ id: 'Point' });
 
 export const snapshot = z.object({

@@ -62,7 +62,7 @@ export interface TargetProbe {
   readonly warnings?: readonly FailureReport[];
 }
 
-interface PlanCommon {
+export interface PlanCommon {
   readonly version: 1;
   /** Set if the VM is stopped, so that only its files would be copied. */
   readonly offline?: true;

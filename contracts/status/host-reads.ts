@@ -6,6 +6,7 @@ import { isVmName } from '../identity.ts';
 import { seriesQuery } from '../monitoring/usage.ts';
 import { mib } from '../units.ts';
 import type { VmLogs } from '../vm-lifecycle.ts';
+import type { GuestAddresses, HostResources, StoredImage } from './inventory.ts';
 
 /** Feature of a runner that serves these reads. */
 export const directReadFeature = 'direct-reads';
@@ -13,8 +14,13 @@ export const directReadFeature = 'direct-reads';
 /** The longest answer, the hours of `historyLimits.usageDays`, takes a third of it. */
 export const readAnswerBytesMax = 4 * mib;
 
+const vm = z.string().refine(isVmName, 'a VM name');
+
 export const hostRead = z.discriminatedUnion('kind', [
-  z.strictObject({ kind: z.literal('logs'), vm: z.string().refine(isVmName, 'a VM name') }),
+  z.strictObject({ kind: z.literal('logs'), vm }),
+  z.strictObject({ kind: z.literal('addresses'), vm }),
+  z.strictObject({ kind: z.literal('resources') }),
+  z.strictObject({ kind: z.literal('images') }),
   z.strictObject({ kind: z.literal('functions') }),
   z.strictObject({ kind: z.enum(['paths', 'models', 'records', 'anomalies']) }),
   z.strictObject({ kind: z.literal('samples'), path: z.string().max(200) }),
@@ -27,5 +33,8 @@ export type HostRead = z.infer<typeof hostRead>;
 
 export interface HostReadAnswers extends HistoryAnswers {
   readonly logs: VmLogs;
+  readonly addresses: GuestAddresses;
+  readonly resources: HostResources;
+  readonly images: readonly StoredImage[];
   readonly functions: readonly DeployedFunction[];
 }

@@ -38,6 +38,9 @@ export async function describeRun(
   return run.status.name === 'CONTINUED_AS_NEW' ? describeRun(backend, workflowId) : run;
 }
 
+export const idOfRun = (run: Pick<WorkflowExecutionInfo, 'workflowId' | 'runId'>): string =>
+  `${Buffer.from(run.workflowId).toString('base64url')}.${run.runId}`;
+
 /** The run behind an operation's id. Failure: api/unknown. */
 export function findRun(backend: Backend, id: string): Promise<WorkflowExecutionDescription> {
   const [, workflow = '', runId] = /^([\w-]+)\.(\w{8}(?:-\w{4}){3}-\w{12})$/.exec(id) ?? [];
@@ -96,7 +99,7 @@ export async function viewOfRun(
 ): Promise<OperationView> {
   const { workflowId, runId, type: kind, startTime, closeTime, status } = run;
   return {
-    id: `${Buffer.from(workflowId).toString('base64url')}.${runId}`, kind, workflowId,
+    id: idOfRun(run), kind, workflowId,
     workflowUrl: await workflowUrlOf(caller, workflowId, runId),
     startedAtMs: startTime.getTime(), endedAtMs: closeTime?.getTime() ?? null,
     ...(status.name !== 'RUNNING' ? await endOf(caller, run) : {

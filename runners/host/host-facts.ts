@@ -20,6 +20,7 @@ import { replicationFeature } from '../../contracts/recovery/protection.ts';
 import { statusReportFeature } from '../../contracts/status/reports.ts';
 import { backupCopiesFeature } from '../../contracts/status/cluster-backup.ts';
 import { directReadFeature } from '../../contracts/status/host-reads.ts';
+import { inventoryFeature } from '../../contracts/status/inventory.ts';
 import { versionFeature } from '../../contracts/status/runner-version.ts';
 import { version } from '../../lib/installation.ts';
 import type { HostConfig } from '../config.ts';
@@ -59,7 +60,7 @@ export async function gatherFacts(options: {
     diskFreeBytes: disk.bavail * disk.bsize,
     cpuFlags: [...options.offer.cpu.flags],
     features: [
-      namesFeature,
+      namesFeature, inventoryFeature,
       ...(obstacle === null ? ['direct-engine'] : []), ...(config.gossip ? [gossipFeature] : []),
       ...(config.switchedOff.includes('quic') ? [] : [quicFeature]), cloudInitNetworkFeature,
       ...(config.edge ? [edgeFeature] : []), versionFeature(version),

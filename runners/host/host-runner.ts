@@ -15,6 +15,7 @@ import { baselinesByVm } from './baselines/baseline-store.ts';
 import { HostConnectivity } from './connectivity/host-connectivity.ts';
 import { Finish } from './finish.ts';
 import type { HostContext } from './host-context.ts';
+import { changeImages } from './images/image-uploads.ts';
 import type { LocalHostOperations } from './local-api.ts';
 import { HostShutdown } from './vm/host-shutdown.ts';
 import { RestartBackoff } from './vm/lost-vms.ts';
@@ -130,6 +131,7 @@ export class HostRunner {
         finishing: this.finish.isAsked,
         heardHosts: [...this.#context.heardHosts()],
       }),
+      changeImages: (request, socket) => changeImages(this.#context, request, socket),
       finish: async () => this.finish.ask(),
       shutdown: (graceMs) => this.shutdown.run(graceMs),
       stopVm: ({ vm, graceMs }) => this.#stopLocally(vm, graceMs),

@@ -19,7 +19,7 @@ import type { VmRunState } from '../../contracts/runner.ts';
 import type { HostRead } from '../../contracts/status/host-reads.ts';
 import { consoleProtocol, localLineBytesMax, localRequest } from '../../client/host-socket.ts';
 import type {
-  GuestShutdown, LocalBaseline, LocalRequest, LocalStatus, LocalVm, LocalVmFiles,
+  GuestShutdown, ImageRequest, LocalBaseline, LocalRequest, LocalStatus, LocalVm, LocalVmFiles,
 } from '../../client/host-socket.ts';
 import { encodeLine, readMessage } from '../../lib/rpc/exchange.ts';
 import { listenPrivately } from '../private-socket.ts';
@@ -54,9 +54,11 @@ export interface LocalHostOperations extends Pick<FunctionActivities, 'invokeFun
   openConsole(input: { readonly vm: VmName; readonly screen: boolean }): Promise<Duplex>;
   /** The end of what the VM has printed on this host. */
   consoleHistory(input: { readonly vm: VmName }): Promise<string>;
+  readonly changeImages: (request: ImageRequest, socket: Socket) => Promise<unknown>;
   readonly read: (query: HostRead) => Promise<unknown>;
 }
-type ConsoleOperations = Pick<LocalHostOperations, 'openConsole' | 'consoleHistory' | 'read'>;
+type ConsoleOperations =
+  Pick<LocalHostOperations, 'openConsole' | 'consoleHistory' | 'read' | 'changeImages'>;
 
 export interface LocalApi {
   readonly socketPath: string;
@@ -104,8 +106,12 @@ async function performForOperator(
   socket: Socket, request: LocalRequest, operations: ConsoleOperations,
 ): Promise<void> {
   if (request.op === 'console') return attach(socket, request, operations);
+  if (request.op === 'upload' || request.op === 'delete-image') {
+    await operations.changeImages(request, socket);
+    return send(socket, { ok: true });
+  }
   if (request.op !== 'read') {
-    throw new CodedError('input/invalid', 'this port serves consoles and reads');
+    throw new CodedError('input/invalid', 'this port serves consoles, reads and images');
   }
   send(socket, { ok: true, answer: await operations.read(request.query) });
 }
@@ -142,7 +148,7 @@ async function perform(
     case 'invoke': {
       return send(socket, { ok: true, result: await operations.invokeFunction(request) });
     }
-    case 'read':
+    case 'read': case 'upload': case 'delete-image':
     case 'console': return performForOperator(socket, request, operations);
   }
 }
@@ -170,7 +176,7 @@ function serve(
     .catch((error: unknown) => refuse(socket, error, logger));
 }
 
-/** Serves consoles and reads on the peer port. `operations` is null while the runner starts. */
+/** Serves operators on the peer port. `operations` is null while the runner starts. */
 export function consoleServer(operations: () => ConsoleOperations | null, log: Logger): SidePeers {
   return {
     protocol: consoleProtocol, role: 'operator', connectionCountMax,

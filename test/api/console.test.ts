@@ -30,7 +30,7 @@ const peers = await servePeerLinks({
   address: '127.0.0.1', port: 0, log, greet: () => ({ code: 'link/lost', detail: '' }),
   tls: { material: await api.issue({ role: 'host', name: 'h1' }), revoked },
   sides: [consoleServer(() => ({
-    read: async () => [],
+    read: async () => [], changeImages: async () => null,
     consoleHistory: async () => 'login: \x1b[6n',
     openConsole: async ({ vm, screen }) => {
       if (vm === 'off') throw new CodedError('vm/not-running', 'off is stopped');

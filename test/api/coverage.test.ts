@@ -23,7 +23,6 @@ const leftOut: Readonly<Record<string, string>> = {
   'cloud add': 'writes a local file',
   'cloud remove': 'removes a local file',
   'repository bucket-policy': 'prints documents, and needs no cluster',
-  'repository add': 'reads local keys and credentials',
   'repository rotate-key': 'writes a local key',
   'cluster': 'works on local files and the cluster key',
   'control': "needs this machine's units, and the keys of the database and the authority",
@@ -36,9 +35,7 @@ const leftOut: Readonly<Record<string, string>> = {
   'site check': 'checks a local file',
   'vm import': 'reads local files',
   'vm export': 'writes local files',
-  'files': 'runs a helper guest on this machine, and writes local files',
   'serverless': 'builds a local file, and names programs for Temporal to run',
-  'image': 'works on local files',
 };
 
 const leaves = (command: Command, path: string[] = []): [string, Command][] => (command.commands.length === 0

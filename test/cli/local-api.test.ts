@@ -24,6 +24,7 @@ const runner = { pid: 40, openMigrations: [] as string[], finishing: false };
 let finish = (): void => {};
 
 const operations: LocalHostOperations = {
+  changeImages: async () => null,
   read: async () => [],
   listVms: async () => vms,
   invokeFunction: async ({ name }) => { throw new CodedError('function/unknown', name); },

@@ -49,6 +49,17 @@ describe('vm create', () => {
     expect(parse(cloudInitUserData)).toEqual({ ssh_authorized_keys: [key] });
   });
 
+  it('installs from an ISO onto an empty disk, with a screen', async () => {
+    const { input } = await create(['web', '--iso', '/images/debian.iso', '--memory', '2G']);
+    expect(input?.spec).toMatchObject({ screen: true, boot: { order: ['disk0', 'cd'] }, disks: [
+      { sizeBytes: 32 * gib, sourceImage: null }, { name: 'cd', cdrom: true, sourceImage: '/images/debian.iso' }] });
+  });
+
+  it('warns that --image makes an ISO the hard disk', async () => {
+    const { input, stderr } = await create(['web', '--image', '/images/debian.ISO', '--memory', '2G']);
+    expect([input?.spec.disks?.length, stderr]).toEqual([1, expect.stringContaining('use --iso')]);
+  });
+
   it('copies a local image to the local host, once', async () => {
     const images = join(folder, 'images');
     const args = ['web', '--image', fileOf('my disk (1).raw', 'data\0'), '--memory', '2G'];
@@ -65,6 +76,8 @@ describe('vm create', () => {
     [['--spec', join(cases, 'spec-cpu-host.json')], /spec-cpu-host\.json: cpuModel: found "host"/],
     [['--spec', fileOf('broken.json', '{"a"')], /broken\.json: line 1: not JSON/],
     [['--spec', 'a.yaml', '--memory', '1G'], /--memory.* cannot be used with .*--spec/],
+    [[...short, '--iso', '/a.iso'], /--iso.* cannot be used with .*--image/],
+    [['web', '--memory', '1G', '--iso', '/a b.iso'], /--iso: found/],
     [[], /name: missing/], [['web'], /--memory: missing.*--image: missing/],
     [[...short, '--memory', '2048'], /--memory: found "2048", .*without a unit is bytes/],
     [[...short, '--address', '192.0.2.10'], /--address: found "192.0.2.10", .*\/24/],

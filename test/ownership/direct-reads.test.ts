@@ -25,7 +25,7 @@ const peers = await servePeerLinks({
   address: '127.0.0.1', port: 0, log: silent, greet: () => ({ code: 'link/lost', detail: '' }),
   tls: { material: served.files(asHost(hostA)), revoked: served.revoked },
   sides: [consoleServer(() => (
-    { read: async ({ kind }) => answers[kind], openConsole: noConsole, consoleHistory: noConsole }), silent)],
+    { read: async ({ kind }) => answers[kind], openConsole: noConsole, consoleHistory: noConsole, changeImages: noConsole }), silent)],
 });
 const reachable = { ...facts(hostA), migrationAddress: '127.0.0.1', peerPort: peers.port, features: [directReadFeature] };
 await runningVm(served);

@@ -1,5 +1,6 @@
 /** `novacron image …`: the images of the host on this machine. */
 import type { Command } from 'commander';
+import { isIsoName } from '../../../contracts/guest/new-vm.ts';
 import { formatBytes, mib } from '../../../contracts/units.ts';
 import { absolutePath } from '../../../lib/input-file.ts';
 import type { Context } from '../../context.ts';
@@ -21,8 +22,9 @@ async function add(
   const image = await client.images.add(
     source.includes('://') ? source : absolutePath(source, world.workingDirectory),
     { ...options, onProgress, signal: interruptSignal(world) });
+  const flag = isIsoName(image.name) ? '--iso' : '--image';
   return { exitCode: exitCodes.ok, fields: { image },
-    lines: [`added; use it with \`novacron vm create NAME --image ${image.path} --memory 2G\``] };
+    lines: [`added; use it with \`novacron vm create NAME ${flag} ${image.path} --memory 2G\``] };
 }
 
 async function list({ client }: Context): Promise<CommandResult> {

@@ -8,9 +8,10 @@ import { auditHandlers, auditOperations } from './audit.ts';
 import { clusterHandlers, receiveAlerts } from './cluster.ts';
 import { consoleOperations } from './consoles.ts';
 import { emailHandlers } from './email.ts';
+import { imageOperations } from './images.ts';
 import { createProjectVm, projectHandlers } from './projects.ts';
 import { providerOperations } from './provider.ts';
-import { recoveryHandlers } from './recovery.ts';
+import { recoveryHandlers, recoveryOperations } from './recovery.ts';
 import { runOperations } from './runs.ts';
 import { vmHandlers } from './vms.ts';
 
@@ -23,5 +24,5 @@ export const operations: readonly Operation[] = [
   ...Object.entries<Definition>(definitions)
     .map(([id, definition]) => rowOfDefinition(id, definition, handlers.get(definition))),
   ...accessOperations, ...providerOperations, ...auditOperations, ...consoleOperations,
-  ...runOperations, createProjectVm, receiveAlerts,
+  ...recoveryOperations, ...runOperations, ...imageOperations, createProjectVm, receiveAlerts,
 ].toSorted((a, b) => a.path.localeCompare(b.path, 'en'));

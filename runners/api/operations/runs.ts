@@ -1,11 +1,18 @@
-/** Following long operations. */
+/** Listing, following and cancelling long operations. */
 import { streamSSE } from 'hono/streaming';
-import { operationView, type OperationView } from '../../../contracts/api/resources.ts';
+import { z } from 'zod';
+import { change, operationView, runningOperation } from '../../../contracts/api/resources.ts';
+import type { OperationView } from '../../../contracts/api/resources.ts';
+import { CodedError } from '../../../contracts/failures.ts';
+import { onlyReads } from '../../../contracts/run-end.ts';
+import { createVmType } from '../../../contracts/vm-lifecycle.ts';
 import { afterResponse } from '../limits/caller-limits.ts';
 import { httpOperation, type Call, type Operation } from '../operation.ts';
-import { findRun, viewOfRun } from '../workflow-runs.ts';
+import { subjectOfRun } from '../resource.ts';
+import { findRun, idOfRun, memoOf, viewOfRun } from '../workflow-runs.ts';
 
 const pollEveryMs = 500;
+const listedCountMax = 200;
 
 const read = async (call: Call, id: string): Promise<OperationView> =>
   operationView.parse(await viewOfRun(call, await findRun(call.backend, id)));
@@ -30,7 +37,41 @@ async function watch(call: Call, id: string): Promise<Response> {
   });
 }
 
+async function listRunning({ backend, may }: Call) {
+  const runs = [];
+  const query = "ExecutionStatus = 'Running'";
+  for await (const run of (await backend.temporal()).workflow.list({ query })) {
+    if (!onlyReads(run.type)) runs.push(run);
+    if (runs.length === listedCountMax) break;
+  }
+  const all = await Promise.all(runs.map(async (run) => ({
+    id: idOfRun(run), kind: run.type, workflowId: run.workflowId, actor: memoOf(run).actor,
+    startedAtMs: run.startTime.getTime(), ...await subjectOfRun(backend, run),
+  })));
+  return { running: all.filter(({ project }) => may(project)) };
+}
+
+/** Migrations, drills and the like have their own operations, with their own rights. */
+async function cancelCreation({ backend }: Call, id: string) {
+  const { type, status, workflowId, runId } = await findRun(backend, id);
+  if (type !== createVmType) throw new CodedError('input/invalid', `${workflowId} creates no VM`);
+  const changed = status.name === 'RUNNING';
+  if (changed) await (await backend.temporal()).workflow.getHandle(workflowId, runId).cancel();
+  return { changed };
+}
+
 export const runOperations: readonly Operation[] = [
+  httpOperation({
+    id: 'listOperations', route: 'GET /v1/operations', access: 'read', inProjects: true,
+    resource: 'projects', summary: `List the newest ${listedCountMax} running operations`,
+    output: z.object({ running: z.array(runningOperation) }), run: listRunning,
+  }),
+  httpOperation({
+    id: 'cancelCreation', route: 'POST /v1/operations/{operation}/cancel', access: 'operate',
+    resource: 'operation', inProjects: true,
+    summary: 'Cancel the creation of a VM, and remove what it has made', output: change,
+    run: (call, { operation: id }) => cancelCreation(call, id),
+  }),
   httpOperation({
     id: 'getOperation', route: 'GET /v1/operations/{operation}', access: 'read', inProjects: true,
     resource: 'operation',

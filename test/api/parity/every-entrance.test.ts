@@ -15,6 +15,7 @@ afterAll(() => api.close());
 /** The recording cluster lacks what these need, so all entrances refuse their samples alike. */
 const refusals: Record<string, string> = {
   deleteBranch: 'repository/no-point', deleteSnapshot: 'repository/no-point', forgetVm: 'ownership/refused',
+  getHostResources: 'host/outdated',
   getEdgeHost: 'host/unknown', undoRetention: 'input/invalid', upgradeRepository: 'input/invalid', testEmail: 'email/unknown',
 };
 
