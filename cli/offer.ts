@@ -62,12 +62,16 @@ const argumentsOf = (usage: string): { readonly shown: string; readonly key: str
     .map(([, open, name = '', key, close]) =>
     ({ shown: `${open}${name}${close}`, key: key ?? name.replace('...', '') }));
 
-function commandOf(program: Command, definition: Definition): Command {
-  const { command: usage = '', summary, fields } = definition;
+/** Its group runs it when no subcommand is named. */
+export const asDefault = <One extends Definition>(definition: One): One =>
+  ({ ...definition, isDefault: true });
+
+function commandOf(program: Command, definition: Definition & { isDefault?: boolean }): Command {
+  const { command: usage = '', summary, fields, isDefault = false } = definition;
   const names = commandPathOf(usage).split(' ');
   const group = names.slice(0, -1).reduce(
     (parent, name) => parent.commands.find((one) => one.name() === name)!, program);
-  const command = group.command(names.at(-1)!)
+  const command = group.command(names.at(-1)!, { isDefault })
     .description(summary.replace(/^./, (letter) => letter.toLowerCase()));
   const positional = argumentsOf(usage);
   for (const { shown, key } of positional) command.argument(shown, fields[key]?.flag?.help);

@@ -167,7 +167,8 @@ export const failures = {
     'Check the volume server, its gate and the network to it.'),
   'preflight/local-disk': row(
     'The VM has a local disk that exists only on its own host', false, 'operator',
-    'Bring that host back.'),
+    'If the VM is protected and its host is lost, use `novacron recover VM`. Otherwise bring '
+      + 'that host back.'),
   'migration/open': row('The VM is already being migrated', false, 'requester',
     'Wait for that migration or cancel it.'),
   'migration/unknown': row('No such migration', false, 'requester',

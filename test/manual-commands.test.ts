@@ -35,7 +35,8 @@ function unknownWord(program: Command, words: readonly string[]): string | undef
       if (word !== '--help' && !options.some(({ long }) => long === word.split('=')[0])) return word;
     } else if (command.commands.length > 0 && /^[a-z][a-z-]*$/.test(word)
       && !options.some(({ long, required }) => required && long === words[index - 1])) {
-      const next = command.commands.find((one) => [one.name(), ...one.aliases()].includes(word));
+      const next = command.commands.find((one) => [one.name(), ...one.aliases()].includes(word))
+        ?? command.commands.find((one) => one.name() === (command as any)._defaultCommandName);
       if (next === undefined) return command.registeredArguments.length > 0 ? undefined : word;
       path.push(next);
     }

@@ -41,6 +41,8 @@ function resultOf(
         `${runningCount} of ${rows.length} VMs run elsewhere, after ${formatMillis(totalMs)}`,
         ...table(['VM', 'RESULT'], rows.map((row) => [row.vm, rowText(row)]))]),
       ...rows.flatMap(({ vm, warnings }) => warningLines(warnings, vm)),
+      ...('host' in of && rows.some(({ state }) => state === 'needs-host')
+        ? [`protected VMs need not wait: see \`novacron vm stranded --host ${of.host}\``] : []),
       ...(workflowUrl === null ? [] : [`  ${workflowUrl}`]),
     ],
   };

@@ -1,5 +1,6 @@
 /** `novacron schedule …`: recurring work on Temporal Schedules. */
 import type { Command } from 'commander';
+import { planDrill } from '../../client/operations/drills.ts';
 import {
   deleteSchedule, getSchedule, listSchedules, pauseSchedule, resumeSchedule, scheduleBackup,
   scheduleBackups, scheduleCopy, scheduleDrill, scheduleEvacuation, scheduleMaintenance,
@@ -10,6 +11,8 @@ import { formatMillis } from '../../contracts/units.ts';
 import type { Context } from '../context.ts';
 import { exitCodeOfFailure, exitCodes } from '../exit-codes.ts';
 import { causeLines, failureLines, table, type CommandResult } from '../output.ts';
+import { withDrillPlan } from './recovery/drill.ts';
+import { takingVms } from './recovery/plan-argument.ts';
 
 const time = (ms: number | undefined): string =>
   (ms === undefined ? '-' : new Date(ms).toISOString().replace(/\.\d+Z$/, 'Z'));
@@ -97,8 +100,10 @@ export function addScheduleCommands(program: Command, context: Context): void {
     .description('create a schedule; it skips a firing while the previous one still runs');
   for (const creation of [
     scheduleMigration, scheduleRebalance, scheduleBackup, scheduleBackups, scheduleMaintenance,
-    scheduleCopy, scheduleRollout, scheduleEvacuation, scheduleDrill,
+    scheduleCopy, scheduleRollout, scheduleEvacuation,
   ]) offer(creation, show);
+  context.offerWith(takingVms(scheduleDrill, planDrill), async (input) =>
+    show(await scheduleDrill.run(context, await withDrillPlan(context, input))));
   offer(listSchedules, list);
   offer(getSchedule, show);
   offer(pauseSchedule, (one) => result(one, [`${one.name} is paused`]));

@@ -18,6 +18,7 @@ import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
 import { table, type CommandResult } from '../output.ts';
 import { heldRow } from './held-vms.ts';
+import { strandedLines } from './recovery/stranded.ts';
 import { clustersResult } from './report/clusters.ts';
 
 /** Rows of one table; `--json` has them all. */
@@ -79,7 +80,7 @@ function fieldsOf(status: ClusterStatus, nowMs: number) {
   const { parts, hosts, vms, migrations } = status;
   return {
     parts, migrations, held: status.held ?? [], controlPlane: status.controlPlane ?? null,
-    scheduleProblems: status.scheduleProblems ?? null,
+    scheduleProblems: status.scheduleProblems ?? null, stranded: status.stranded ?? [],
     backup: status.backup ? backupOf(status.backup, nowMs) : null,
     problems: (hosts ?? []).flatMap(({ facts, problems = [] }) =>
       problems.map((one) => ({ host: facts.name, ...one }))),
@@ -138,6 +139,7 @@ export function statusResult(status: ClusterStatus, nowMs: number): CommandResul
     'status --json'),
     ...missed[0] === undefined ? [] : [`${missed.length === 1 ? `${missed[0].vm} misses its`
       : `${missed.length} VMs miss their`} RPO: see \`novacron why ${missed[0].vm}\``],
+    ...strandedLines(fields.stranded),
     ...section(['SCHEDULE', 'PROBLEM'],
       schedules.map(({ name, problem }) => [name, problem]), 'status --json'),
     ...section(['CERTIFICATE', 'WARNING'],

@@ -35,6 +35,7 @@ import { describeDeployment } from '../temporal/deployment.ts';
 import { viewMigration } from '../temporal/migration.ts';
 import { runProbe } from '../temporal/runs.ts';
 import { scheduleProblems, type ScheduleProblem } from './schedule-problems.ts';
+import { readStranded, withPointAges, type StrandedVm } from './stranded.ts';
 
 const connectMsMax = 3_000;
 /** A control worker responds in milliseconds unless it is starting. */
@@ -65,6 +66,7 @@ export interface ClusterStatus {
   readonly migrations: readonly RunningMigration[] | null;
   /** One row for each protected VM. */
   readonly replication?: readonly ReplicationStatus[];
+  readonly stranded?: readonly StrandedVm[];
   /** Null if no host that was asked knows of a cluster backup. */
   readonly backup?: BackupNote | null;
   /** Null if the schedules could not be read. */
@@ -212,11 +214,14 @@ export async function readClusterStatus(config: OperatorConfig): Promise<Cluster
     .then((hosts) => readBackupNote(config, hosts), () => null);
   // A ledger of 0.2.0 holds nothing, and one that is down shows in its own row.
   const toHeld = toLedger.then(async (opened) => (await opened.reconcile()).held).catch(() => []);
+  const toStranded = toLedger.then((opened) => readStranded(
+    { ledger: opened, payloadKeysPath: config.payloadKeysPath }, Date.now())).catch(() => []);
   const [temporal, ledger, control, backup, held, controlPlane, endpoint] = await Promise.all([
     problemOf(toTemporal), problemOf(inventory), controlProblem, toNote, toHeld,
     toLedger.then(readControlPlane).catch(() => null),
     authority === undefined ? null : problemOf(probeAuthority(authority, config.tls.caPath)),
   ]);
+  const stranded = await toStranded;
   await Promise.allSettled([
     toTemporal.then(({ connection }) => connection.close()), toLedger.then((one) => one.close())]);
   const at = ({ address, port }: { address: string; port: number }): string => `${address}:${port}`;
@@ -226,8 +231,9 @@ export async function readClusterStatus(config: OperatorConfig): Promise<Cluster
     { name: 'control', address: null, problem: control },
   ];
   if (authority) parts.push({ name: 'authority', address: at(authority), problem: endpoint });
+  const { replication = [], ...known } = await inventory.catch(() => unknownInventory);
   return {
-    parts, certificates, backup, held, controlPlane,
-    ...await inventory.catch(() => unknownInventory),
+    parts, certificates, backup, held, controlPlane, stranded, ...known,
+    replication: withPointAges(replication, stranded),
   };
 }

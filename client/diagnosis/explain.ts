@@ -12,6 +12,7 @@ import { outlivesItsHost } from '../../contracts/runner.ts';
 import { formatMillis } from '../../contracts/units.ts';
 import type { MigrationView } from '../temporal/migration.ts';
 import { convergenceAdvice } from './convergence-advice.ts';
+import { commandFor, prospectText, type StrandedVm } from './stranded.ts';
 
 /** An explanation. `waitsFor` is null when nothing is pending. */
 export interface Explanation {
@@ -30,6 +31,8 @@ const stay = (more: Partial<Explanation> & { state: string }): Explanation =>
 export interface Silence {
   readonly host: string;
   readonly sinceMs: number;
+  /** What it means for the VM in question. */
+  readonly stranded?: StrandedVm | undefined;
 }
 
 /** Returns the host's silence if it has lasted longer than a runner restart takes. */
@@ -68,26 +71,29 @@ function explainFailover(entry: VmEntry, { host, sinceMs }: Silence): Explanatio
   };
 }
 
-/** A VM on local disks whose host is silent: no other host can start it. */
-function explainSilence(entry: VmEntry, { host, sinceMs }: Silence): Explanation {
+/** A VM on local disks whose host is silent: only a recovery starts it elsewhere. */
+function explainSilence(entry: VmEntry, { host, sinceMs, stranded }: Silence): Explanation {
   const { vm, diskHolder, epoch } = entry;
+  const recovery = stranded === undefined ? null : commandFor(stranded);
   const heard = new Date(sinceMs).toISOString();
   return {
     state: `${vm} belongs to ${host}, epoch ${epochText(epoch)}, which has not been heard from `
       + `since ${heard}`,
     waitsFor: 'a response', on: host, sinceMs,
     because: [
-      `its disks are local to ${diskHolder}: ${entry.protection === undefined
-        ? 'no other host can start it, and none will'
-        : `\`novacron recover PLAN\` starts it elsewhere from ${entry.protection.repository}`}`,
+      `its disks are local to ${diskHolder}${recovery === null
+        ? ': no other host can start it, and none will' : ''}`,
+      ...stranded === undefined ? [] : [prospectText(stranded) + (recovery === null ? ''
+        : ': a recovery starts it elsewhere, without the writes after that point')],
       entry.spec.failover === 'automatic'
         ? 'its lease has expired: if it was still running, its guard has paused it'
         : 'it has no lease, so it may still be running there',
       `power ${host} on, or start the runner there: systemctl start novacron-runner; `
         + 'the VM then resumes or restarts automatically',
-      `last entry: ${entry.cause}`,
     ],
-    nextCommand: `novacron host show ${host}`,
+    // An edge host is expected to be away, and goes on running its VMs.
+    nextCommand: (entry.spec.autonomy === 'local' ? null : recovery)
+      ?? `novacron host show ${host}`,
   };
 }
 

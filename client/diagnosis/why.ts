@@ -9,11 +9,13 @@ import { codedOf } from '../failure-of-error.ts';
 import { readReplication } from '../host-status/replication.ts';
 import { askMigration } from '../migrations.ts';
 import { readVmName } from '../parse.ts';
+import { clusterOf } from '../recovery/repositories.ts';
 import { migrationRows } from '../temporal/migration-list.ts';
 import type { MigrationView } from '../temporal/migration.ts';
 import { explainEntry, explainMigrationState, explainSiteLease, silenceOf } from './explain.ts';
 import type { Explanation, Silence } from './explain.ts';
 import { withReplication } from './replication-text.ts';
+import { readStranded, withPointAges, type StrandedVm } from './stranded.ts';
 
 /** A frozen Temporal must not hold up what the ledger can explain. */
 const listMsMax = 5_000;
@@ -76,14 +78,15 @@ async function withStoreWait(
 }
 
 async function explainVm(
-  context: ClientContext, vm: VmName, silent: string[],
+  context: ClientContext, vm: VmName, silent: string[], stranded: Promise<StrandedVm[]>,
 ): Promise<Explanation> {
   const ledger = await orSilent(context.backend.ledger(), silent);
   const entry = ledger === null ? null : await orSilent(ledger.readVm(vm), silent);
   if (ledger !== null && entry === null && silent.length === 0) {
     throw new CodedError('vm/unknown', vm);
   }
-  const silence = await ownerSilence(context, entry, silent);
+  const owner = await ownerSilence(context, entry, silent);
+  const silence = owner && { ...owner, stranded: (await stranded)[0] };
   const migration = openMigrationOf(entry)
     ?? await orSilent(runningMigrationOf(context, vm), silent);
   if (migration !== null) {
@@ -126,10 +129,10 @@ async function explainMigration(
     entry: entry?.migration === migration ? entry : null });
 }
 
-async function replicationOf({ backend }: ClientContext, vm: VmName) {
+async function replicationOf({ backend }: ClientContext, vm: VmName, stranded: StrandedVm[]) {
   const entry = await (await backend.ledger()).readVm(vm);
   if (entry?.protection === undefined) return undefined;
-  return (await readReplication(backend, [entry]))[0];
+  return withPointAges(await readReplication(backend, [entry]), stranded)[0];
 }
 
 /** `isComplete` is false if a service did not respond; the explanation then says which. */
@@ -137,11 +140,15 @@ export async function why(context: ClientContext, text: string) {
   const silent: string[] = [];
   const isMigration = parseMigrationId(text) !== null;
   if (!isMigration && !isVmName(text)) readVmName(text);
+  // `explainVm` reports a ledger that does not answer.
+  const stranded = isMigration ? Promise.resolve([]) : clusterOf(context)
+    .then((cluster) => readStranded(cluster, context.world.now(), { vm: text })).catch(() => []);
   const found = isMigration ? await explainMigration(context, text as MigrationId, silent)
-    : await explainVm(context, readVmName(text), silent);
+    : await explainVm(context, readVmName(text), silent, stranded);
   const replication = isMigration || found.waitsFor === 'the ledger' ? undefined
-    : await replicationOf(context, readVmName(text)).catch(() => undefined);
-  const whole = replication === undefined ? found : withReplication(found, replication);
+    : await replicationOf(context, readVmName(text), await stranded).catch(() => undefined);
+  const isTold = (await stranded)[0]?.desired === 'running';
+  const whole = replication === undefined || isTold ? found : withReplication(found, replication);
   const explanation = { ...whole, because: [...whole.because, ...silent] };
   return { explanation, replication, isComplete: silent.length === 0 };
 }

@@ -1,7 +1,5 @@
 /** Drills of recovery plans. */
 import * as resources from '../../contracts/api/resources.ts';
-import { checkInput } from '../../contracts/input/problems.ts';
-import { drillPlan } from '../../contracts/recovery/plan.ts';
 import * as results from '../../contracts/api/results/index.ts';
 import type { RequestId } from '../../contracts/identity.ts';
 import { drillWorkflowId, runDrillType } from '../../contracts/recovery/drill.ts';
@@ -9,7 +7,10 @@ import type { SignedDrillReport } from '../../contracts/recovery/drill.ts';
 import type { RecoveryPlan } from '../../contracts/recovery/plan.ts';
 import { workflowUrlOf, type ClientContext } from '../context.ts';
 import { listOperation, longOperation, operation } from '../definition.ts';
+import { required } from '../input/field.ts';
 import * as kinds from '../input/kinds.ts';
+import { readVmName } from '../parse.ts';
+import { checkDrillPlan, drillPlanOf } from '../recovery/plans/drill-plan.ts';
 import { readDrill, readDrills, requestCancellation, type Drill } from '../temporal/drills.ts';
 import type { Workflow } from '../temporal/workflow.ts';
 
@@ -23,8 +24,25 @@ export const runDrill = longOperation({
   summary: 'Boot isolated copies of the VMs of a recovery plan, and check them',
   input: { plan: kinds.plan, request: kinds.request },
   workflow: drilling, result: results.drillOutcome,
-  prepare: (_, input) =>
-    ({ ...input, plan: checkInput({ schema: drillPlan, value: input.plan, source: 'the plan' }) }),
+  prepare: async (context, { plan, request }) =>
+    ({ plan: await checkDrillPlan(context, plan), request }),
+});
+
+export const planDrill = operation({
+  route: 'POST /v1/drill-plans', command: 'drill plan <vms>',
+  summary: 'Make the plan for a drill of some VMs',
+  access: 'operate', resource: 'cluster', readOnly: true,
+  input: {
+    vms: required(kinds.names(readVmName, 'vms', 'the VMs (comma-separated)')), from: kinds.source,
+    console: kinds.text('text',
+      'check that the serial console shows this; default: "login:" if the VM itself shows it'),
+    tcp: { ...kinds.count(1, 65_535, ''),
+      flag: { argument: 'port', help: 'check that this port is open; needs a fixed address' } },
+    agent: kinds.toggle('check that the guest agent responds'),
+  },
+  perform: (context, { vms, from, console, tcp, agent }) => drillPlanOf(context, { vms, from,
+    checks: [console ? { console } : [], tcp ? { tcp } : [], agent ? { agent } : []].flat() }),
+  output: resources.details, result: results.madePlan,
 });
 
 const viewOf = async (drill: Drill, context: ClientContext) => ({

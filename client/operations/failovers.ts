@@ -10,10 +10,12 @@ import { limits } from '../../contracts/limits.ts';
 import { outlivesItsHost } from '../../contracts/runner.ts';
 import type { ClientContext } from '../context.ts';
 import { longOperation } from '../definition.ts';
+import { commandFor, prospectText, readStranded } from '../diagnosis/stranded.ts';
 import { field, type Values } from '../input/field.ts';
 import * as kinds from '../input/kinds.ts';
 import { requireKnown } from '../ledger/known-names.ts';
 import { listOf, readHostName, readVmName } from '../parse.ts';
+import { clusterOf } from '../recovery/repositories.ts';
 import { failoverWorkflow } from '../temporal/host-failover.ts';
 import { lifecycleWorkflow } from '../temporal/lifecycle.ts';
 import { readEntry } from '../vms.ts';
@@ -31,7 +33,10 @@ export const failoverVm = longOperation({
     const { epoch, spec, diskHolder } = await readEntry(context, vm);
     // Checked here too, so that the refusal needs no worker.
     if (!outlivesItsHost(spec)) {
-      throw new CodedError('preflight/local-disk', `${vm} waits for ${diskHolder} to come back`);
+      const [lost] = await readStranded(await clusterOf(context), context.world.now(), { vm });
+      throw new CodedError('preflight/local-disk', lost?.action === 'recover'
+        ? `${vm} can be recovered, and ${prospectText(lost)}: \`${commandFor(lost)}\``
+        : `${vm} waits for ${diskHolder} to come back`);
     }
     return { version: 1, vm, epoch, request: failoverRequest(epoch), to, fenceProof };
   },

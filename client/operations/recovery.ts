@@ -1,16 +1,50 @@
 /** Failover and failback through a repository, by a recovery plan. */
 import { z } from 'zod';
+import * as resources from '../../contracts/api/resources.ts';
 import * as results from '../../contracts/api/results/index.ts';
+import { CodedError } from '../../contracts/failures.ts';
 import { parseRecoverVmsInput } from '../../contracts/recovery/recovery-input.ts';
 import {
   handOverVmsType, recoverVmsType, recoveryRowsQuery, type HandoverOutcome, type HandOverVmsInput,
   type RecoverVmsInput, type RecoveryOutcome, type RecoveryRow,
 } from '../../contracts/recovery/recovery.ts';
-import { longOperation } from '../definition.ts';
+import { listOperation, longOperation, operation } from '../definition.ts';
+import { readStranded } from '../diagnosis/stranded.ts';
 import { parseWith, withPublishedDefault } from '../input/field.ts';
 import * as kinds from '../input/kinds.ts';
 import { guestModeOf } from '../input/migration.ts';
+import { requireKnown } from '../ledger/known-names.ts';
+import { readVmName } from '../parse.ts';
+import { planForHost, planForVms } from '../recovery/plans/plans-of-vms.ts';
+import { clusterOf } from '../recovery/repositories.ts';
 import type { Workflow } from '../temporal/workflow.ts';
+
+export const listStrandedVms = listOperation({
+  route: 'GET /v1/stranded-vms', command: 'vm stranded [vm]',
+  summary: 'List the VMs of silent hosts, with the age of their newest point and what to do',
+  access: 'read', resource: 'projects', inProjects: true,
+  input: { vm: kinds.vmName(), host: kinds.host('only the VMs of this host') },
+  perform: async (context, only) => {
+    await requireKnown(context, { hosts: only.host && [only.host] });
+    return readStranded(await clusterOf(context), context.world.now(), only);
+  },
+  item: resources.strandedVm, key: ({ vm }) => vm,
+});
+
+export const planRecovery = operation({
+  route: 'POST /v1/recovery-plans', access: 'operate', resource: 'cluster', readOnly: true,
+  summary: 'Make the recovery plans for some VMs or for a lost host',
+  input: {
+    vms: { ...kinds.names(readVmName, 'vms', 'the VMs'), flag: undefined }, from: kinds.source,
+    host: kinds.host('all protected VMs that were running on this lost host'),
+  },
+  perform: (context, { vms, host, from }) => {
+    if (vms !== undefined && host === undefined) return planForVms(context, vms, from);
+    if (host !== undefined && vms === undefined) return planForHost(context, host, from);
+    throw new CodedError('input/invalid', `give either VMs or ${context.optionName('host')}`);
+  },
+  output: resources.details, result: results.recoveryPlans,
+});
 
 const recovery: Workflow<RecoverVmsInput, RecoveryOutcome, readonly RecoveryRow[]> = {
   type: recoverVmsType, id: ({ plan, request }) => `recover/${plan.name}/${request}`,
@@ -19,7 +53,7 @@ const recovery: Workflow<RecoverVmsInput, RecoveryOutcome, readonly RecoveryRow[
 };
 
 export const recoverVms = longOperation({
-  route: 'POST /v1/recoveries', command: 'recover <plan>', access: 'administer', resource: 'plan',
+  route: 'POST /v1/recoveries', command: 'recover [plan]', access: 'administer', resource: 'plan',
   summary: 'Start the VMs of a recovery plan at this site, from their repository',
   input: {
     plan: kinds.plan,

@@ -5,10 +5,8 @@ import { defaultEvacuationPolicy } from '../../contracts/evacuation.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { isHostName } from '../../contracts/identity.ts';
 import { nameField } from '../../contracts/input/fields.ts';
-import { checkInput } from '../../contracts/input/problems.ts';
 import { defaultPolicy } from '../../contracts/migration.ts';
 import { labelText } from '../../contracts/placement/rules.ts';
-import { drillPlan } from '../../contracts/recovery/plan.ts';
 import { findPair } from '../../lib/repository/copy/pair.ts';
 import type { ClientContext } from '../context.ts';
 import { listOperation, operation } from '../definition.ts';
@@ -21,6 +19,7 @@ import { rebalanceFields, rebalanceSettingsOf } from '../input/rebalance.ts';
 import { checkRollout, rolloutFields } from '../input/rollout.ts';
 import { scheduleFields, scheduleOf } from '../input/schedule.ts';
 import { requireKnown, type Names } from '../ledger/known-names.ts';
+import { checkDrillPlan } from '../recovery/plans/drill-plan.ts';
 import { delayUnknownRetention } from '../recovery/retention-changes.ts';
 import type { ScheduledAction, ShortInput } from '../scheduled-actions.ts';
 import { ScheduleRecords } from '../temporal/schedule-records.ts';
@@ -191,7 +190,7 @@ export const scheduleDrill = operation({
   // The VMs may belong to another site, whose ledger this one does not know.
   perform: async (context, { plan, ...timing }) => create(context, timing, {
     action: 'drill', subject: plan.name, hosts: plan.host ? [plan.host] : [],
-    input: { plan: checkInput({ schema: drillPlan, value: plan, source: 'the plan' }) },
+    input: { plan: await checkDrillPlan(context, plan) },
   }),
 });
 

@@ -3,6 +3,7 @@ import { rethrowOutdatedLedger } from '../../contracts/outdated-ledger.ts';
 import type { RepositoryEntry } from '../../contracts/recovery/repository.ts';
 import { hasStoreSettings } from '../../contracts/recovery/store-settings.ts';
 import { findRepository, repositoryOf, withKeyShares } from '../../lib/repository/registry.ts';
+import type { Cluster } from '../../lib/repository/registry.ts';
 import type { Repository } from '../../lib/repository/repository.ts';
 import type { ClientContext } from '../context.ts';
 import { proposeOne } from '../ledger/propose-one.ts';
@@ -31,6 +32,9 @@ export async function recordRepository(
     kind: 'add-repository', repository, ...hasSettings && { replacesSettings: true },
   }).catch(rethrowOutdatedLedger(feature));
 }
+
+export const clusterOf = async ({ backend }: ClientContext): Promise<Cluster> =>
+  ({ ledger: await backend.ledger(), payloadKeysPath: (await backend.config()).payloadKeysPath });
 
 export async function openRepository(
   { backend, closed }: ClientContext, name: string,

@@ -5,6 +5,6 @@ import { Readable } from 'node:stream';
 const concurrency = 8;
 
 /** Yields the results in the order of `vms`. */
-export const eachVm = <Result>(
-  vms: readonly string[], read: (vm: string) => Promise<Result>,
+export const eachVm = <Vm, Result>(
+  vms: readonly Vm[], read: (vm: Vm) => Promise<Result>,
 ): AsyncIterable<Result> => Readable.from(vms).map(read, { concurrency });

@@ -1,7 +1,12 @@
 /** `novacron drill …`: runs drills, and shows and verifies their reports. */
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
-import { cancelDrill, getDrill, listDrills, runDrill } from '../../../client/operations/drills.ts';
+import type { InputOf } from '../../../client/definition.ts';
+import {
+  cancelDrill, getDrill, listDrills, planDrill, runDrill,
+} from '../../../client/operations/drills.ts';
+import { listOf } from '../../../client/parse.ts';
+import type { PlanSource } from '../../../client/recovery/plan-file.ts';
 import type { Drill } from '../../../client/temporal/drills.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import { siteDrillSummary } from '../../../contracts/recovery/drill.ts';
@@ -10,8 +15,9 @@ import { formatMillis } from '../../../contracts/units.ts';
 import { writeReportFiles } from '../../../lib/drill/report-files.ts';
 import type { Context } from '../../context.ts';
 import { exitCodes } from '../../exit-codes.ts';
-import { unaudited } from '../../offer.ts';
-import { failureLines, printable, table, type CommandResult } from '../../output.ts';
+import { asDefault, unaudited } from '../../offer.ts';
+import { done, failureLines, printable, table, type CommandResult } from '../../output.ts';
+import { planLines, readPlanArgument, takingVms } from './plan-argument.ts';
 
 interface Options {
   readonly out?: string;
@@ -30,6 +36,8 @@ const siteLines = (site: SiteDrill): string[] => [
     `${vm.checks.filter(({ passed }) => passed).length}/${vm.checks.length}`,
     vm.verified ? 'yes' : 'no', vm.failure?.detail ?? ''])).map((line) => `  ${line}`),
   ...Object.entries(site.notes).map(([label, text]) => `  ${label}: ${text}`),
+  ...site.vms.filter(({ passed, checks }) => passed && checks.length === 0).map(({ vm }) =>
+    `  warning: ${vm} has no check, so nothing shows that its guest has booted`),
   ...site.leftovers.map((text) => `  left behind: ${text}`),
   ...(site.failure === null ? [] : failureLines(site.failure)),
 ];
@@ -82,18 +90,36 @@ function list(found: readonly Drill[]): CommandResult {
       ({ site, passed, achievedRpoMs, achievedRtoMs })) ?? [],
   }));
   return { exitCode: exitCodes.ok, fields: { drills },
-    lines: drills.length === 0 ? ['no drills; run one with `novacron drill run PLAN`']
+    lines: drills.length === 0 ? ['no drills; run one with `novacron drill VM`']
       : table(['DRILL', 'STARTED', 'STATE', 'RPO', 'RTO'], drills.map((drill) => [
         drill.id, time(drill.startedAtMs), drill.state,
         ...(['achievedRpoMs', 'achievedRtoMs'] as const).map((key) =>
           drill.sites.map((site) => duration(site[key])).join(', ') || '-')])) };
 }
 
+/** Replaces the names of VMs, and the flags that go with them, by their plan. */
+export async function withDrillPlan<Input extends { readonly plan: PlanSource }>(
+  context: Context, input: Input & Partial<InputOf<typeof planDrill>>,
+) {
+  const { plan, from, console, tcp, agent, ...rest } = input;
+  const flags = { from, console, tcp, agent };
+  const given = readPlanArgument(context, plan as string, flags);
+  return { ...rest,
+    plan: 'file' in given ? given.file : await planDrill.run(context, { ...given, ...flags }) };
+}
+
 export function addDrillCommands(program: Command, context: Context): void {
-  const { act, offer, world, client: { drills } } = context;
+  const { act, offer, offerWith, world, client: { drills } } = context;
   const drill = program.command('drill').description('prove that protected VMs can be recovered');
   const outOption = ['--out <directory>', 'write the signed report as JSON and HTML'] as const;
-  offer(runDrill, ({ id }, _, flags: Options) => follow(context, id, flags)).option(...outOption);
+  offerWith(asDefault(takingVms(runDrill, planDrill)), async (input, flags: Options) =>
+    follow(context, (await runDrill.run(context, await withDrillPlan(context, input))).id, flags))
+    .description('boot isolated copies of VMs and check them; `drill VM` is short for this')
+    .option(...outOption);
+  offerWith(planDrill, async (input) => {
+    const plan = await planDrill.run(context, { ...input, vms: listOf(String(input.vms)) });
+    return done({ plan }, ...planLines([plan]));
+  });
   offer(listDrills, list);
   offer(getDrill, (found, _, flags: Options) => shown(context, found, flags)).option(...outOption);
   offer(cancelDrill, async ({ id }) => shown(context, await drills.wait(id), {}));

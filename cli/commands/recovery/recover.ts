@@ -1,6 +1,8 @@
-/** `novacron recover PLAN` and `novacron handover PLAN`: failover and failback by a repository. */
+/** `novacron recover` and `novacron handover`: failover and failback by a repository. */
 import type { InputOf } from '../../../client/definition.ts';
-import { handOverVms, recoverVms } from '../../../client/operations/recovery.ts';
+import {
+  handOverVms, listStrandedVms, planRecovery, recoverVms,
+} from '../../../client/operations/recovery.ts';
 import type { PlanSource } from '../../../client/recovery/plan-file.ts';
 import type { Run } from '../../../client/run.ts';
 import { CodedError, type FailureReport } from '../../../contracts/failures.ts';
@@ -10,10 +12,15 @@ import type {
 import { bytes, formatBytes, formatMillis } from '../../../contracts/units.ts';
 import { readRequestId, type Context } from '../../context.ts';
 import { exitCodeOfFailure, exitCodes } from '../../exit-codes.ts';
-import { failureLines, printable, table, warningLines, type CommandResult } from '../../output.ts';
+import {
+  done, failureLines, printable, table, warningLines, type CommandResult,
+} from '../../output.ts';
 import { withMaintenanceNotice } from './maintenance-notice.ts';
+import { planLines, readPlanArgument, takingVms } from './plan-argument.ts';
+import { strandedResult } from './stranded.ts';
 
-type Flags = Readonly<Partial<Record<'yes' | 'dryRun' | 'prefetch', boolean>>>;
+type Flags = Readonly<Partial<Record<'yes' | 'dryRun' | 'prefetch' | 'printPlan', boolean>>>;
+type Input = InputOf<typeof recoverVms>;
 
 const fencingTexts: Readonly<Record<NonNullable<RecoveryRow['fencing']>, string>> = {
   none: 'here already', planned: 'handed over', witness: 'witness lease', lease: 'host lease',
@@ -69,19 +76,21 @@ function recoveryResult(outcome: RecoveryOutcome): CommandResult {
   };
 }
 
-const interrupted = (what: string, option = ''): CommandResult => ({
+const interrupted = (what: string, how = 'repeat the command'): CommandResult => ({
   exitCode: exitCodes.interrupted, fields: {},
-  lines: [`the ${what} continues; repeat the command${option} to see its result`],
+  lines: [`the ${what} continues; ${how} to see its result`],
 });
 
-async function recover(
-  context: Context, input: InputOf<typeof recoverVms>, { yes, dryRun, prefetch }: Flags,
-): Promise<CommandResult> {
+/** Runs the plans side by side. Null if the command was interrupted. */
+async function runPlans(
+  context: Context, plans: readonly PlanSource[], input: Omit<Input, 'plan'>,
+  { yes, dryRun, prefetch }: Flags,
+): Promise<CommandResult | null> {
   const { world } = context;
   if (dryRun && prefetch) throw new CodedError('input/invalid', 'either --dry-run or --prefetch');
   const mode = dryRun ? 'survey' : prefetch ? 'prefetch' : 'recover';
-  const request = readRequestId({ text: input.request, world });
-  const run = await recoverVms.run(context, { ...input, request, mode, acceptLoss: yes });
+  const runs = await Promise.all(
+    plans.map((plan) => recoverVms.run(context, { ...input, plan, mode, acceptLoss: yes })));
   const shown = new Set<string>();
   const onProgress = (rows: readonly RecoveryRow[]): void => {
     for (const row of rows.filter(({ state }) => state !== 'unchanged')) {
@@ -91,11 +100,53 @@ async function recover(
       shown.add(line);
     }
   };
-  const outcome = await context.untilInterrupted((signal) => run.wait({ onProgress, signal }));
-  if (outcome === null) return interrupted('recovery', ` with --request ${request}`);
-  const recovered = outcome.rows.find(({ state }) => state !== 'unchanged');
-  const repository = recovered?.survey?.point.repository;
-  return withMaintenanceNotice(context, repository, recoveryResult(outcome));
+  const outcomes = await context.untilInterrupted(
+    (signal) => Promise.all(runs.map((run) => run.wait({ onProgress, signal }))));
+  if (outcomes === null) return null;
+  let result = recoveryResult({ version: 1, rows: outcomes.flatMap(({ rows }) => rows),
+    failure: outcomes.find(({ failure }) => failure)?.failure ?? null });
+  for (const { rows } of outcomes) {
+    const recovered = rows.find(({ state }) => state !== 'unchanged');
+    result = await withMaintenanceNotice(context, recovered?.survey?.point.repository, result);
+  }
+  return result;
+}
+
+async function recoverWithoutFile(
+  context: Context, wanted: InputOf<typeof planRecovery>, input: Omit<Input, 'plan'>, flags: Flags,
+): Promise<CommandResult> {
+  if (input.to !== undefined) {
+    throw new CodedError('input/invalid', '--to needs a plan file that lists the cloud');
+  }
+  const { plans, leftOut } = await planRecovery.run(context, wanted);
+  const notes = leftOut.map(({ vm, reason }) => `${vm} is left out: ${reason}`);
+  if (flags.printPlan) {
+    return done({ plans, leftOut }, ...planLines(plans), ...notes.map((note) => `# ${note}`));
+  }
+  const result = plans.length === 0 ? done({ vms: [] }, `${wanted.host} has no VM to recover`)
+    : await runPlans(context, plans, input, flags);
+  if (result === null) return interrupted('recovery', 'run `novacron status`');
+  const isPartial =
+    result.exitCode === exitCodes.ok && !flags.dryRun && leftOut.some(({ isDown }) => isDown);
+  return {
+    exitCode: isPartial ? exitCodes.moveFailed : result.exitCode,
+    fields: { ...result.fields, leftOut }, lines: [...result.lines, ...notes],
+  };
+}
+
+async function recover(
+  context: Context, { plan, host, from, ...input }: Partial<Input> & InputOf<typeof planRecovery>,
+  flags: Flags,
+): Promise<CommandResult> {
+  if ((plan ?? host) === undefined) {
+    throw new CodedError('input/invalid', 'name a VM, a plan file, or a lost host with --host');
+  }
+  const given = typeof plan !== 'string' ? { vms: undefined }
+    : readPlanArgument(context, plan, { host, from, printPlan: flags.printPlan });
+  if ('vms' in given) return recoverWithoutFile(context, { ...given, host, from }, input, flags);
+  const request = readRequestId({ text: input.request, world: context.world });
+  return await runPlans(context, [given.file], { ...input, request }, flags)
+    ?? interrupted('recovery', `repeat the command with --request ${request}`);
 }
 
 async function handOver(
@@ -116,7 +167,11 @@ async function handOver(
 }
 
 export function addRecoverCommands(context: Context): void {
-  context.offerWith(recoverVms, (input, flags: Flags) => recover(context, input, flags))
+  context.offer(listStrandedVms, strandedResult);
+  context.offerWith(takingVms(recoverVms, planRecovery),
+    (input, flags: Flags) => recover(context, input, flags))
+    .description('start the VMs of a lost host or site here, from their repository')
+    .option('--print-plan', 'only print the plan for these VMs, to edit it')
     .option('--yes', 'confirm the loss of the writes after the points')
     .option('--dry-run', 'only show the points, the data at risk and the fencing')
     .option('--prefetch', 'only update the disks that this site has kept, before a failback');

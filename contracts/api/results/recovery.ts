@@ -41,6 +41,13 @@ export const recoveryOutcome = named('RecoveryOutcome', {
   }),
 });
 
+export const madePlan = named('MadePlan',
+  { name: text, repository: text, vms: listOf('PlannedVm', { name: text }) });
+
+export const recoveryPlans = named('RecoveryPlans', {
+  plans: z.array(madePlan), leftOut: listOf('LeftOutVm', { vm: text, reason: text, isDown: truth }),
+});
+
 export const handoverOutcome =
   named('HandoverOutcome', { rows: vmResults, failure: failure.nullable() });
 export const failbackOutcome = named('FailbackOutcome', handoverOutcome.shape);

@@ -1,0 +1,99 @@
+/** Recoveries and drills without a plan file, on a real repository. A recorder stands for Temporal. */
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, it } from 'vitest';
+import type { World } from '../../cli/context.ts';
+import { runCommandLine } from '../../cli/program.ts';
+import { encryptSecrets } from '../../lib/repository/registry.ts';
+import { described, directoryRepository, openWriter, scratch } from '../repository/fixtures.ts';
+import { fakeTemporal } from '../support/fake-temporal.ts';
+import { hostOf, sharedDisk, spec } from '../cli/fake-world.ts';
+
+const nowMs = Date.now();
+
+/** h2 is silent. The newest point of each VM in `stored` is 90 s old. */
+async function cluster(vms: Record<string, object>, stored = Object.keys(vms)) {
+  const { repository, directory, access: { url, ...secrets } } = await directoryRepository();
+  await Promise.all(stored.map(async (vm) => (await openWriter(repository, { vm }))
+    .commit(described({ capturedAtMs: nowMs - 90_000, spec: { ...spec, nics: [{ segment: 'default' }] } as never, details: { host: 'h2' } }))));
+  const entries = Object.entries(vms).map(([vm, more]) => ({
+    vm, phase: 'owned', owner: 'h2', diskHolder: 'h2', desired: 'running', epoch: 1, lastStarted: 1, migration: null,
+    spec: { ...spec, failover: 'manual' }, protection: { repository: 'offsite', id: vm, branch: 'main', rpoMs: 5_000, fencing: 'manual' }, ...more }));
+  const repositories = ['offsite', 'vault'].map((name) => ({ name, url, secrets: encryptSecrets(secrets, null) }));
+  const ledger = {
+    readVm: async (vm: string) => entries.find((one) => one.vm === vm) ?? null, listVms: async () => entries, readReports: async () => [],
+    listHosts: async () => [hostOf('h1'), { ...hostOf('h2'), silentForMs: 60_000 }], listRepositories: async () => repositories,
+  };
+  const [starts, folder, never] = [[] as any[], scratch(), new Promise(() => undefined)];
+  const temporal = fakeTemporal({ result: () => ({ rows: [], failure: null }), query: () => [], list: () => [] }, starts);
+  const backend = { ledger: async () => ledger, temporal: async () => temporal, close: async () => undefined,
+    config: async () => ({ payloadKeysPath: null, temporal: { uiUrl: null } }) };
+  const run = async (line: string) => {
+    let text = '';
+    const sink = { write: (more: string) => { text += more; }, columns: null };
+    const exitCode = await runCommandLine({ argv: line.split(' '), world: {
+      stdout: sink, stderr: sink, commandName: 'novacron', environment: {}, workingDirectory: folder, interrupted: never,
+      sleep: () => never, now: () => nowMs, randomText: () => 'a1', openBackend: () => backend } as unknown as World });
+    return { exitCode, text, inputs: starts.splice(0).map(({ args }) => args[0]) };
+  };
+  return { run, folder, directory };
+}
+
+const refused = (text: string) => ({ exitCode: 2, inputs: [], text: expect.stringContaining(text) });
+
+it('recovers a VM by its name, with no more consent than was given, unless a file has that name', async () => {
+  const { run, folder } = await cluster({ web: {}, db: {} });
+  mkdirSync(join(folder, 'web'));
+  expect((await run('recover web')).inputs).toMatchObject(
+    [{ fence: null, acceptLoss: false, hostDestroyed: false, plan: { repository: 'offsite', vms: [{ name: 'web' }] } }]);
+  writeFileSync(join(folder, 'db'), '{name: shop, repository: vault, vms: [{name: other}]}');
+  expect((await run('recover db')).inputs).toMatchObject([{ plan: { name: 'shop' } }]);
+});
+
+it('refuses what it cannot mean', async () => {
+  const { run } = await cluster({ here: { owner: 'h1' }, bare: { protection: undefined } }, ['here', 'far']);
+  for (const [line, text] of Object.entries({
+    'recover here': 'h1 is not lost', 'recover --host h1': 'h1 is not lost', 'recover bare': 'bare is not protected',
+    'recover wbe': 'no VM wbe', 'recover': 'a plan file', 'recover here --host h2': 'either', 'recover plan.yaml': 'ENOENT',
+    'recover far': 'choose one with --from', 'drill plan.yaml --tcp 22': '--tcp does not go with a plan file',
+  })) expect(await run(line), line).toMatchObject(refused(text));
+  expect((await run('recover far --from vault')).inputs).toMatchObject([{ plan: { repository: 'vault' } }]);
+});
+
+it('recovers a host from each repository, continues a half-done recovery, and names what it leaves', async () => {
+  const { run } = await cluster({
+    web: {}, db: { protection: { repository: 'vault', id: 'db', branch: 'main' } }, here: { owner: 'h1' },
+    half: { owner: 'h1', desired: 'stopped', lastStarted: 0, recovery: {} },
+    off: { desired: 'stopped' }, bare: { protection: undefined }, fresh: {}, shared: { spec: { ...spec, disks: [sharedDisk] } },
+  }, ['web', 'db', 'off', 'half']);
+  const { exitCode, text, inputs } = await run('recover --host h2 --fence off --yes');
+  expect(inputs.map(({ plan }) => `${plan.repository} ${plan.vms.map(({ name }: any) => name)}`).sort()).toEqual(['offsite half,web', 'vault db']);
+  expect(inputs[0].plan.name).not.toBe(inputs[1].plan.name);
+  expect(text).toMatch(/bare .*not protected[^]*fresh .*no point[^]*off .*stopped[^]*shared .*novacron failover shared/);
+  expect(exitCode).toBe(4);
+});
+
+it('offers the recovery with the age of the newest point, also while the store is away', async () => {
+  const { run, directory } = await cluster({ web: {} });
+  for (const line of ['why web', 'failover web', 'vm stranded']) {
+    const { text } = await run(line);
+    expect(text, line).toMatch(/1 min 30 s old[^]*novacron recover web --fence/);
+    expect(text, line).not.toContain('unknown');
+  }
+  rmSync(directory, { recursive: true });
+  expect((await run('why web')).text).toMatch(/could not be read[^]*novacron recover web/);
+});
+
+it('drills a VM by its name, and refuses a check that cannot pass before anything boots', async () => {
+  const { run, folder } = await cluster({ web: {} });
+  expect((await run('drill web --console ready')).inputs).toMatchObject([{ plan: { vms: [{ name: 'web', checks: [{ console: 'ready' }] }] } }]);
+  const write = (check: string) => writeFileSync(join(folder, 'p.yaml'), `{name: p, repository: offsite, vms: [{name: web, checks: [${check}]}]}`);
+  write('{http: {}}');
+  for (const line of ['drill run p.yaml', 'drill web --tcp 22', 'schedule create drill p.yaml --every 1h']) {
+    expect(await run(line), line).toMatchObject(refused('has no fixed address'));
+  }
+  expect(await run('drill web --agent')).toMatchObject(refused('guestAgent'));
+  expect((await run('recover p.yaml')).inputs).toHaveLength(1);
+  write('{tcp: 22, address: 192.0.2.7}');
+  expect((await run('drill run p.yaml')).inputs).toHaveLength(1);
+});
