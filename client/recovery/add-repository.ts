@@ -4,7 +4,7 @@ import { existsSync } from 'node:fs';
 import { CodedError } from '../../contracts/failures.ts';
 import { checkInput } from '../../contracts/input/problems.ts';
 import { defaultRetention, repositoryEntry } from '../../contracts/recovery/repository.ts';
-import type { RepositoryEntry } from '../../contracts/recovery/repository.ts';
+import type { RepositoryEntry, RepositorySecrets } from '../../contracts/recovery/repository.ts';
 import { secretFileMode, writeFileAtomically } from '../../lib/atomic-file.ts';
 import { encryptSecrets, maintenanceCredentials } from '../../lib/repository/registry.ts';
 import { Repository } from '../../lib/repository/repository.ts';
@@ -22,9 +22,7 @@ import { readRetention } from './retention-text.ts';
 import { ledgerTiers } from './retention.ts';
 import { readStoreSettings, type StoreOptions } from './store-settings.ts';
 
-export interface AddRepositoryOptions extends StoreOptions {
-  /** Created if neither it nor the repository exists. */
-  readonly keyFile: string;
+interface Settings extends StoreOptions {
   readonly endpoint?: string;
   readonly region?: string;
   readonly credentialsFile?: string;
@@ -32,6 +30,14 @@ export interface AddRepositoryOptions extends StoreOptions {
   /** For all but the hosts. They stay until another file or `none` is given. */
   readonly maintenanceCredentialsFile?: string;
 }
+
+export interface AddRepositoryOptions extends Settings {
+  /** Created if neither it nor the repository exists. */
+  readonly keyFile: string;
+}
+
+/** The API has the secrets themselves. */
+type Options = AddRepositoryOptions | (Settings & { readonly secrets: RepositorySecrets });
 
 function credentialsOf(
   { optionName }: ClientContext, url: string, options: AddRepositoryOptions,
@@ -52,9 +58,15 @@ function credentialsOf(
 
 /** Opens the store, and formats it if it is empty. A new key is on disk before it is used. */
 async function prepareStore(
-  access: Omit<ConstructorParameters<typeof Repository>[0], 'key'>, keyFile: string, format: 1 | 2,
+  access: Omit<ConstructorParameters<typeof Repository>[0], 'key'>, options: Options, format: 1 | 2,
 ): Promise<{ key: string; created: boolean; format: number; keyCreated: boolean }> {
   const create = access.asOfMs === undefined;
+  if ('secrets' in options) {
+    const { key } = options.secrets;
+    const checked = await new Repository({ ...access, key }).check({ create, format });
+    return { key, keyCreated: false, ...checked };
+  }
+  const { keyFile } = options;
   const keyCreated = create && !existsSync(keyFile);
   const key = keyCreated ? randomBytes(32).toString('hex') : readRepositoryKey(keyFile);
   const repository = new Repository({ ...access, key });
@@ -82,7 +94,7 @@ function noticesOfDirectory(name: string, url: string): string[] {
 
 function settingsOf(
   { optionName, world }: ClientContext, { name, url }: Pick<RepositoryEntry, 'name' | 'url'>,
-  options: AddRepositoryOptions, old: RepositoryEntry | undefined,
+  options: Settings, old: RepositoryEntry | undefined,
 ): RepositoryEntry {
   if (old !== undefined && old.url !== url) {
     throw new CodedError('input/invalid', `${name} is already ${old.url}; choose another name, `
@@ -99,7 +111,7 @@ function settingsOf(
 }
 
 function maintenanceOf(
-  { maintenanceCredentialsFile: file }: AddRepositoryOptions, old: RepositoryEntry | undefined,
+  { maintenanceCredentialsFile: file }: Settings, old: RepositoryEntry | undefined,
   payloadKeysPath: string | null,
 ): ReturnType<typeof maintenanceCredentials> {
   if (file === undefined) return old && maintenanceCredentials(old, payloadKeysPath);
@@ -108,11 +120,12 @@ function maintenanceOf(
 
 /** Adds a repository to the cluster. Adding it again replaces its credentials and settings. */
 export async function addRepository(
-  context: ClientContext, name: string, location: string, options: AddRepositoryOptions,
+  context: ClientContext, name: string, location: string, options: Options,
 ) {
   const { backend } = context;
   const url = readRepositoryUrl(location);
-  const credentials = credentialsOf(context, url, options);
+  const credentials =
+    'secrets' in options ? options.secrets.credentials : credentialsOf(context, url, options);
   const old = (await (await backend.ledger()).listRepositories()).find((one) => one.name === name);
   const settings = settingsOf(context, { name, url }, options, old);
   const { payloadKeysPath } = await backend.config();
@@ -120,7 +133,7 @@ export async function addRepository(
   const access = { ...settings, credentials: maintenance ?? credentials };
   const directoryNotices = noticesOfDirectory(name, url);
   const format = (await outdatedHosts(context)).length === 0 ? 2 : 1;
-  const { key, ...prepared } = await prepareStore(access, options.keyFile, format);
+  const { key, ...prepared } = await prepareStore(access, options, format);
   const { tiers, notices } = await settleRetention(context, {
     name, repository: new Repository({ ...access, key }),
     created: prepared.created, given: options.retention, recorded: old?.retention,

@@ -54,8 +54,9 @@ export interface Files {
 
 const limitMax = 100_000;
 
-async function locate(context: ClientContext, vm: string, wanted: string, options: FilesOptions) {
-  const { from, earlierVm } = options;
+export async function locatePoint(
+  context: ClientContext, vm: string, wanted: string, { from, earlierVm }: FilesOptions,
+) {
   const entry = await (await context.backend.ledger()).readVm(readVmName(vm));
   const protections = [entry?.protection, entry?.formerProtection].filter((one) => one != null);
   const only = from ?? protections[0]?.repository;
@@ -90,7 +91,8 @@ async function onPoint<Result>(
     const wanted = checkInput({ schema: pointOfVm, source: context.optionName('point'),
       value: readPoint(options.point ?? 'latest', context.world.now()) });
     requireLibguestfs();
-    const { name, ...found } = await locate({ ...context, closed: signal }, vm, wanted, options);
+    const { name, ...found } =
+      await locatePoint({ ...context, closed: signal }, vm, wanted, options);
     const { branch, sequence, capturedAtMs, consistency, earlierVm = false } = found.point;
     const exclusion = excluding(found.point.excludedDisks);
     return {

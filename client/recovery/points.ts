@@ -41,6 +41,15 @@ export async function readPoints(context: ClientContext, vm: string, query: {
     .slice(0, query.countMax);
 }
 
+/** The times of all points of a VM, without reading each of them. */
+export async function outlinePoints(context: ClientContext, name: string, from?: string) {
+  const outlines = [];
+  for (const { repository, branch: { vm, branch } } of await branchesOf(context, name, from)) {
+    outlines.push(await repository.outline({ vm, branch }));
+  }
+  return outlines.flat();
+}
+
 /** Deletes all points of a branch that no VM of this cluster writes to. */
 export async function deleteUnusedBranch(
   context: ClientContext, name: string, vm: string, branch: string,

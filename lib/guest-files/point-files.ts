@@ -39,7 +39,7 @@ export interface FileCopy extends Copied, Readonly<Omissions> {
   readonly warnings: readonly string[];
 }
 
-const undecided = 'no single operating system was found';
+export const undecided = 'no single operating system was found';
 
 function withTree<Result>(
   query: FilesQuery,
@@ -56,40 +56,58 @@ function withTree<Result>(
 const gapsWithin = ({ gaps }: Tree, folder: Raw): [Raw, string][] =>
   [...gaps].filter(([place]) => isWithin(place, folder));
 
+export async function listFolder(
+  fish: Guestfish, tree: Tree | null, found: readonly Volume[],
+  query: Pick<FilesQuery, 'path' | 'onProgress'> & { readonly countMax: number },
+): Promise<FileListing> {
+  const volumes = found.map(({ device: _, ...volume }) => volume);
+  if (tree === null) {
+    if (query.path !== '/') throw noVolume(undecided, found);
+    return { volumes, volume: null, path: '/', entries: [], entryCount: 0, warnings: [] };
+  }
+  const onCount = (entryCount: number): void => query.onProgress({ step: 'listing', entryCount });
+  const path = await resolvePath(fish, tree, found, query.path);
+  const { names, count } = (await describeFile(fish, path)).type === 'folder'
+    ? await listNames(fish, path, query.countMax, onCount) : { names: [''], count: 1 };
+  const entries: GuestFile[] = [];
+  for (const name of names) {
+    onCount(entries.push(await describeFile(fish, posix.join(path, name))));
+  }
+  const gaps = gapsWithin(tree, path).map(([place, reason]) => `${textOf(place)}: ${reason}`);
+  return {
+    volumes, volume: tree.root.name, path: textOf(path), entries, entryCount: count,
+    warnings: [...tree.warnings, ...gaps],
+  };
+}
+
 export const listPointFiles = (query: FilesQuery, countMax: number): Promise<FileListing> =>
-  withTree(query, async (fish, tree, found) => {
-    const volumes = found.map(({ device: _, ...volume }) => volume);
-    if (tree === null) {
-      if (query.path !== '/') throw noVolume(undecided, found);
-      return { volumes, volume: null, path: '/', entries: [], entryCount: 0, warnings: [] };
-    }
-    const onCount = (entryCount: number): void => query.onProgress({ step: 'listing', entryCount });
-    const path = await resolvePath(fish, tree, found, query.path);
-    const { names, count } = (await describeFile(fish, path)).type === 'folder'
-      ? await listNames(fish, path, countMax, onCount) : { names: [''], count: 1 };
-    const entries: GuestFile[] = [];
-    for (const name of names) {
-      onCount(entries.push(await describeFile(fish, posix.join(path, name))));
-    }
-    const gaps = gapsWithin(tree, path).map(([place, reason]) => `${textOf(place)}: ${reason}`);
-    return {
-      volumes, volume: tree.root.name, path: textOf(path), entries, entryCount: count,
-      warnings: [...tree.warnings, ...gaps],
-    };
-  });
+  withTree(query, (fish, tree, found) => listFolder(fish, tree, found, { ...query, countMax }));
+
+async function* ofSize(chunks: AsyncIterable<Buffer>, sizeBytes: number): AsyncGenerator<Buffer> {
+  let leftBytes = sizeBytes;
+  for await (const chunk of chunks) {
+    if ((leftBytes -= chunk.length) < 0) break;
+    yield chunk;
+  }
+  if (leftBytes !== 0) throw new CommandError('the size differs');
+}
+
+/** A folder comes as a tar archive. */
+export function contentOf(fish: Guestfish, path: Raw, file: GuestFile): AsyncGenerator<Buffer> {
+  if (file.type === 'special') {
+    throw new CodedError('input/invalid', `${textOf(path)} is neither a file nor a folder`);
+  }
+  return file.type === 'folder' ? fish.stream('tar-out', path, '-', 'numericowner:true')
+    : ofSize(fish.stream('download', path, '-'), file.sizeBytes);
+}
 
 async function copyEntry(
   fish: Guestfish, path: Raw, file: GuestFile, staged: string, meter: Meter,
 ): Promise<Omissions> {
-  if (file.type === 'folder') {
-    return unpackFolder(fish.stream('tar-out', path, '-', 'numericowner:true'), staged, meter);
-  }
-  if (file.type === 'special') {
-    throw new CodedError('input/invalid', `${textOf(path)} is neither a file nor a folder`);
-  }
+  const content = contentOf(fish, path, file);
+  if (file.type === 'folder') return unpackFolder(content, staged, meter);
   await meter.add({ entryCount: 1 });
-  await writeNewFile(staged, fish.stream('download', path, '-'), file, meter);
-  if (meter.copied.bytes !== file.sizeBytes) throw new CommandError('the size differs');
+  await writeNewFile(staged, content, file, meter);
   return { specialCount: 0, missingCount: 0, missing: [] };
 }
 

@@ -18,10 +18,14 @@ const ownEntry = /^((novacron-repository|clock)(#\d+)?|keys|locks|probes|records
 /** What file systems and file servers put into any directory. */
 const systemEntry = /^(lost\+found|\.zfs|\.snapshot|@eaDir|#recycle)$/;
 
+export const isForeignEntry = (name: string): boolean =>
+  !ownEntry.test(name) && !systemEntry.test(name);
+
 const run = promisify(execFile);
 
 /** The path in a `file:` URL, as novacron-replica reads it; null for an object store. */
-const directoryOf = (url: string): string | null => /^file:\/\/(.*)$/s.exec(url)?.[1] ?? null;
+export const directoryOf = (url: string): string | null =>
+  /^file:\/\/(.*)$/s.exec(url)?.[1] ?? null;
 
 /**
  * Wraps a program that writes in a repository. Root gives the group its files. Another user gives
@@ -42,8 +46,7 @@ const findId = (database: string, name: string) => run('getent', [database, name
 
 /** Why the directory must be left as it is, or would stay out of the group's reach. */
 async function obstacleOf(directory: string, gid: number): Promise<string | null> {
-  const foreign = (await readdir(directory))
-    .find((name) => !ownEntry.test(name) && !systemEntry.test(name));
+  const foreign = (await readdir(directory)).find(isForeignEntry);
   const now = await stat(directory);
   if (foreign !== undefined && (now.gid !== gid || (now.mode & 0o7777) !== sharedMode)) {
     return `it also holds ${foreign}; give the repository a directory of its own`;

@@ -95,6 +95,7 @@ export async function serveApi(parts: ServiceParts): Promise<ApiServer> {
     close: async () => {
       stopBackground();
       services.consoles.close();
+      await services.openPoints.close();
       await Promise.all([main, web, ui].map(async (one) => one?.close()));
       await Promise.all([services.state.close(), services.audit.close()]);
     },

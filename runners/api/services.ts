@@ -16,6 +16,7 @@ import { loadPolicy } from './identity/policy.ts';
 import type { Policy } from './identity/policy.ts';
 import { Tokens } from './identity/tokens.ts';
 import { CallerLimits } from './limits/caller-limits.ts';
+import { OpenPoints } from './recovery/open-points.ts';
 import { sharedReads, type SharedRead } from './shared-reads.ts';
 import { IdempotencyKeys } from './shared/idempotency.ts';
 import { SharedState } from './shared/shared-state.ts';
@@ -37,6 +38,7 @@ export interface Services extends ServiceParts, AuditStore {
   readonly policy: Policy;
   readonly idempotencyKeys: IdempotencyKeys;
   readonly consoles: Consoles;
+  readonly openPoints: OpenPoints;
   readonly shared: SharedRead;
   readonly limits: CallerLimits;
 }
@@ -62,6 +64,6 @@ export async function openServices(
     policy: policyPath === null ? loadPolicy(actions)
       : loadPolicy(actions, readInputText(policyPath), policyPath),
     idempotencyKeys: new IdempotencyKeys({ ...parts, dir: join(stateDir, 'idempotency'), ledger }),
-    consoles: new Consoles(),
+    consoles: new Consoles(), openPoints: new OpenPoints(),
   };
 }

@@ -1,15 +1,23 @@
 /** Keeps members of a project to the protections and recovery points of their own VMs. */
 import { readReplication } from '../../../client/host-status/replication.ts';
 import { listPoints, listProtections, protectVm } from '../../../client/operations/protection.ts';
+import { listStrandedVms } from '../../../client/operations/recovery.ts';
 import {
   cloneVm, deleteSnapshot, listSnapshots, restoreVm, revertSnapshot,
 } from '../../../client/operations/restores.ts';
 import { protectedVms } from '../../../contracts/recovery/protection.ts';
 import { guard, type Handler } from '../defined.ts';
 import { isMember, needsClusterRole, refuseReservedName } from '../member-limits.ts';
+import type { Operation } from '../operation.ts';
 import {
   refuseEarlierVm, requireSnapshot, restoredPoint, usable, usableSnapshots,
 } from '../own-points.ts';
+import { fileOperations } from '../recovery/files.ts';
+import { addRepositoryOperation } from '../recovery/new-repository.ts';
+import { getPointTimeline } from '../recovery/timeline.ts';
+
+export const recoveryOperations: readonly Operation[] =
+  [...fileOperations, addRepositoryOperation, getPointTimeline];
 
 export const recoveryHandlers: readonly Handler[] = [
   guard(listProtections, async (call) => {
@@ -19,6 +27,11 @@ export const recoveryHandlers: readonly Handler[] = [
       () => readReplication(call.backend, entries));
     const visible = new Set(entries.flatMap(({ vm, spec }) => (call.may(spec.project) ? vm : [])));
     return rows.filter(({ vm }) => visible.has(vm));
+  }),
+  guard(listStrandedVms, async (call, input) => {
+    const rows = await call.services.shared(
+      `stranded ${JSON.stringify(input)}`, () => listStrandedVms.run(call, input));
+    return rows.filter(({ project }) => call.may(project));
   }),
   guard(protectVm, async (call, input) => {
     // A group freezes its VMs together, and its name is not scoped by project.
