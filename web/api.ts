@@ -18,16 +18,24 @@ export class ApiError extends Error {
 export const failureOf = (error: unknown): Failure => (error instanceof ApiError ? error.failure
   : { code: '', message: (error as Error).message, detail: '', remedy: '' });
 
-/** `changed`: a request may have changed the cluster. `signed-out`: the session has ended. */
+/**
+ * `changed`: a request may have changed the cluster. `signed-out`: the session has ended.
+ * `warned`: an operation has succeeded with the warnings in `detail`.
+ */
 export const events = new EventTarget();
 const latest = new Map<string, unknown>();
 events.addEventListener('signed-out', () => latest.clear());
+
+export const refresh = (): void => void events.dispatchEvent(new Event('changed'));
+const sleep = (ms: number) => new Promise((resolve) => { setTimeout(resolve, ms); });
 
 /** A path or link whose interpolated parts are percent-encoded. */
 export const url = (parts: TemplateStringsArray, ...values: string[]): string =>
   String.raw(parts, ...values.map(encodeURIComponent));
 
-export async function request<T>(method: string, path: string, body?: object): Promise<T> {
+export async function request<T>(
+  method: string, path: string, body?: object, retryCount = 5,
+): Promise<T> {
   const response = await fetch(`v1/${path}`, {
     method, signal: AbortSignal.timeout(60_000),
     ...(body && { body: JSON.stringify(body), headers: { 'content-type': 'application/json' } }),
@@ -38,13 +46,17 @@ export async function request<T>(method: string, path: string, body?: object): P
       remedy: 'Check your connection, and that the server runs.' });
   }
   if (response.ok) return answer as T;
+  // A bulk action can reach the rate limit, which refuses a request before it acts.
+  if (response.status === 429 && retryCount > 0) {
+    return sleep(1_000).then(() => request(method, path, body, retryCount - 1));
+  }
   if (response.status === 401) events.dispatchEvent(new Event('signed-out'));
   const { title: message, code, detail, remedy } = answer as Problem;
   throw new ApiError({ message, code, detail, remedy });
 }
 
 export const change = <T = Operation>(method: string, path: string, body?: object): Promise<T> =>
-  request<T>(method, path, body).finally(() => events.dispatchEvent(new Event('changed')));
+  request<T>(method, path, body).finally(refresh);
 
 export const post = (path: string, body = {}): Promise<Operation> => change('POST', path, body);
 
@@ -58,12 +70,14 @@ export async function follow(
   let operation = started;
   while (operation.state === 'running') {
     onProgress?.(operation);
-    await new Promise((resolve) => setTimeout(resolve, 700));
+    await sleep(700);
     operation = await request('GET', `operations/${operation.id}`);
   }
-  events.dispatchEvent(new Event('changed'));
+  refresh();
   if (operation.failure) throw new ApiError(operation.failure);
   if (operation.state === 'cancelled') throw new Error('The operation was cancelled');
+  const { warnings: detail = [] } = { ...operation.result } as { warnings?: unknown[] };
+  if (detail.length > 0) events.dispatchEvent(new CustomEvent('warned', { detail }));
   return operation;
 }
 
@@ -96,28 +110,30 @@ export function useResource<T>(
   const [state, setState] = useState<{ key?: string; failure?: Failure }>({});
   useEffect(() => {
     if (path === null) return undefined;
-    let [timer, turn] = [0, 0];
+    const left = new AbortController();
+    let [timer, wakeCount] = [0, 0];
     const poll = async (): Promise<void> => {
-      clearTimeout(timer);
-      if (document.hidden) return;
-      const [ownTurn, startedAtMs] = [turn += 1, Date.now()];
-      const result = await inSlot(path, async () => ownTurn === turn && read(path, body))
+      const startedAtMs = Date.now();
+      const result = await inSlot(path, async () => left.signal.aborted || read(path, body))
         .then((data) => ({ data }), (error: unknown) => ({ failure: failureOf(error) }));
-      if (ownTurn !== turn) return;
+      if (left.signal.aborted) return;
       if ('data' in result) latest.set(key, result.data);
       setState({ key, ...result });
       const waitMs = typeof everyMs === 'number' ? everyMs : everyMs(latest.get(key) as T);
       // A large or overloaded cluster is asked less often.
       const restMs = Math.min(30_000, 3 * (Date.now() - startedAtMs));
-      timer = window.setTimeout(wake, Math.max(waitMs, restMs));
+      timer = window.setTimeout(wake, wakeCount > 1 ? 0 : Math.max(waitMs, restMs));
+      wakeCount = 0;
     };
-    const wake = (): void => void poll();
-    const left = new AbortController();
+    // All changes during one read cause a single further one.
+    const wake = (): void => {
+      clearTimeout(timer);
+      if (!document.hidden && (wakeCount += 1) === 1) void poll();
+    };
     events.addEventListener('changed', wake, left);
     document.addEventListener('visibilitychange', wake, left);
     wake();
     return () => {
-      turn += 1;
       clearTimeout(timer);
       left.abort();
     };

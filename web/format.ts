@@ -16,3 +16,16 @@ export const sentenceText = (text: string): string =>
 /** `copy-memory` and `lastPassMs` become "Copy memory" and "Last pass". */
 export const labelText = (name: string): string =>
   sentenceText(name.replace(/Ms$/, '').replaceAll(/-|(?=[A-Z])/g, ' ').toLowerCase());
+
+/** Puts `vm-2` before `vm-10`. */
+export const compareNames = new Intl.Collator('en', { numeric: true }).compare;
+
+/** Each word must be part of a value. A `key=value` must match whole: `host=h1` is not h10. */
+export function matcher<Row>(filter: string, wordsOf: (row: Row) => string): (row: Row) => boolean {
+  const words = filter.toLowerCase().split(/\s+/).filter(Boolean);
+  return (row) => words.every((word) => {
+    const text = ` ${wordsOf(row).toLowerCase()} `;
+    return word.includes('=') ? text.includes(` ${word} `)
+      : text.replaceAll(/ \S+=/g, ' ').includes(word);
+  });
+}

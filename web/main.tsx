@@ -2,15 +2,15 @@
 import { render } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { Principal } from '../contracts/api/access.ts';
-import { events, failureOf, request, Session, useResource } from './api.ts';
-import { loadCatalog } from './operations.ts';
+import { events, failureOf, request, Session } from './api.ts';
+import { loadCatalog, useRead } from './operations.ts';
 import { useSubmit } from './parts/actions.tsx';
 import { Heading, Problem } from './parts/layout.tsx';
 import type { Failure } from './resources.ts';
 import { Shell } from './shell.tsx';
 
 function SignIn(props: { failure: Failure | undefined; onSignIn: (principal: Principal) => void }) {
-  const oidcUrl = useResource<{ oidcUrl: string | null }>('sign-in', 60_000).data?.oidcUrl;
+  const oidcUrl = useRead('getSignIn', {}, 60_000).data?.oidcUrl;
   const { isBusy, failure, onSubmit } =
     useSubmit((fields) => request<Principal>('POST', 'session', fields).then(props.onSignIn));
   return (

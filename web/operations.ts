@@ -23,7 +23,6 @@ export async function loadCatalog(): Promise<void> {
 }
 
 export const entryOf = (id: Id): CatalogEntry => catalog[id]!;
-export const summaryOf = (action: string): string | undefined => catalog[action]?.summary;
 
 /** The method, the path below `v1/` with its query, and the body. */
 export function requestOf<One extends Id>(id: One, input: Input<One>): [string, string, object?] {

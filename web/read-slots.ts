@@ -3,7 +3,8 @@
  * that a frozen Temporal cannot hold up the reads of hosts, VMs and protection.
  */
 const slotCount = 3;
-const needsTemporal = /^(migrations|rollouts|drills)\b|^\w+\/[^/]+\/(why|evacuation|logs)$/;
+const needsTemporal =
+  /^(migrations|rollouts|drills|operations|schedules)\b|^\w+\/[^/]+\/(why|evacuation|logs)$/;
 
 let usedCount = 0;
 const waiting: (() => void)[] = [];

@@ -1,15 +1,22 @@
 /** The navigation, and the page of each URL fragment. */
 import type { ComponentType } from 'preact';
 import type { Id } from './operations.ts';
+import { AccessPage } from './pages/access.tsx';
 import { ConsolePage, LogsPage, ScreenPage } from './pages/console.tsx';
 import { DrillPage, DrillsPage } from './pages/drills.tsx';
 import { EmailPage } from './pages/email.tsx';
 import { HostPage } from './pages/host.tsx';
+import { HostsPage } from './pages/hosts.tsx';
+import { ImagesPage } from './pages/images.tsx';
 import { MigrationPage, MigrationsPage } from './pages/migrations.tsx';
 import { OverviewPage } from './pages/overview.tsx';
+import { ProjectsPage } from './pages/projects.tsx';
 import { ProtectionPage } from './pages/protection.tsx';
 import { RolloutPage, RolloutsPage } from './pages/rollouts.tsx';
-import { VmPage, VmsPage } from './pages/vms.tsx';
+import { TasksPage } from './pages/tasks.tsx';
+import { CreatePage } from './pages/vm/create.tsx';
+import { VmsPage } from './pages/vm/list.tsx';
+import { VmPage } from './pages/vms.tsx';
 
 export interface Section {
   readonly label: string;
@@ -24,12 +31,15 @@ export interface Section {
 
 export const groups: Readonly<Record<string, readonly Section[]>> = {
   Cluster: [
-    { label: 'Overview', link: 'overview', List: OverviewPage, needs: 'getStatus',
+    { label: 'Overview', link: 'overview', List: OverviewPage, needs: 'getStatus' },
+    { label: 'VMs', link: 'vms', List: VmsPage, needs: 'listVms', paths:
+      { vms: VmPage, new: CreatePage, console: ConsolePage, screen: ScreenPage, logs: LogsPage } },
+    { label: 'Hosts', link: 'hosts', List: HostsPage, needs: 'listHosts',
       paths: { hosts: HostPage } },
-    { label: 'VMs', link: 'vms', List: VmsPage, needs: 'listVms',
-      paths: { vms: VmPage, console: ConsolePage, screen: ScreenPage, logs: LogsPage } },
+    { label: 'Images', link: 'images', List: ImagesPage, needs: 'listImages' },
     { label: 'Migrations', link: 'migrations', List: MigrationsPage, needs: 'listMigrations',
       paths: { migrations: MigrationPage } },
+    { label: 'Tasks', link: 'tasks', List: TasksPage, needs: 'listEvents' },
   ],
   Recovery: [
     { label: 'Protection', link: 'protection', List: ProtectionPage, needs: 'listProtections' },
@@ -37,6 +47,8 @@ export const groups: Readonly<Record<string, readonly Section[]>> = {
       paths: { drills: DrillPage } },
   ],
   Administration: [
+    { label: 'Projects', link: 'projects', List: ProjectsPage, needs: 'listProjects' },
+    { label: 'Access', link: 'access', List: AccessPage, needs: 'listTokens' },
     { label: 'Rollouts', link: 'rollouts', List: RolloutsPage, needs: 'listRollouts',
       paths: { rollouts: RolloutPage } },
     { label: 'E-mail', link: 'email', List: EmailPage, needs: 'getEmail' },

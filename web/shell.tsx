@@ -2,6 +2,7 @@
 import { useContext, useEffect, useErrorBoundary, useState } from 'preact/hooks';
 import { events, failureOf, request, Session } from './api.ts';
 import { useMay } from './operations.ts';
+import { SearchBox, SearchPage } from './pages/search.tsx';
 import { Action } from './parts/actions.tsx';
 import { Empty, Heading, Problem, type Parent } from './parts/layout.tsx';
 import type { Failure } from './resources.ts';
@@ -14,6 +15,7 @@ function ErrorBoundary({ children }: Parent) {
 }
 
 function Page({ section, path, id }: { section: Section | undefined; path: string; id: string }) {
+  if (path === 'search') return <SearchPage words={decodeURIComponent(id)} />;
   if (section !== undefined && id === '') return <section.List />;
   const Detail = section?.paths?.[path];
   return Detail ? <Detail id={decodeURIComponent(id)} />
@@ -24,6 +26,26 @@ const noRole = (detail: string): Failure => ({
   code: '', message: 'You have no role', detail,
   remedy: 'Show this to an admin, and sign in again afterwards.',
 });
+
+/** They stay until they are dismissed, because their operation's dialog has closed. */
+function Warnings() {
+  const [warnings, setWarnings] = useState<readonly (Failure | string)[]>([]);
+  useEffect(() => {
+    const left = new AbortController();
+    events.addEventListener('warned', (event) =>
+      setWarnings((all) => [...all, ...(event as CustomEvent<typeof all>).detail]), left);
+    return () => left.abort();
+  }, []);
+  return warnings.length > 0 && (
+    <aside class="card warnings" aria-label="Warnings">
+      <header>
+        <h2>Done, with warnings</h2>
+        <button onClick={() => setWarnings([])}>Dismiss</button>
+      </header>
+      {warnings.map((one) => (typeof one === 'string' ? <p>{one}</p> : <Problem failure={one} />))}
+    </aside>
+  );
+}
 
 const signOut = () => request('DELETE', 'session')
   .then(() => events.dispatchEvent(new Event('signed-out')));
@@ -41,6 +63,7 @@ export function Shell({ fragment }: { fragment: string }) {
     <div class="shell">
       <header class="top">
         <a class="brand" href="#/"><img src="icon.svg" alt="" />NovaCron</a>
+        <SearchBox />
         <span class="user">{name}</span>
         <Action label="Sign out" run={signOut} />
         <button class="menu" aria-expanded={isMenuOpen} onClick={() => setMenuOpen(!isMenuOpen)}>
@@ -61,6 +84,7 @@ export function Shell({ fragment }: { fragment: string }) {
         <Problem failure={whyNoRole === undefined ? undefined : noRole(whyNoRole)} />
         <ErrorBoundary><Page {...{ section, path, id }} /></ErrorBoundary>
       </main>
+      <Warnings />
     </div>
   );
 }

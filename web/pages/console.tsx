@@ -1,18 +1,18 @@
 /** A VM's serial console or screen, and its logs. A console follows the VM to another host. */
 import { useEffect, useRef, useState } from 'preact/hooks';
-import type { VmLogs } from '../../contracts/vm-lifecycle.ts';
-import { endedMs, events, failureOf, url, useResource } from '../api.ts';
+import { endedMs, failureOf, refresh, url } from '../api.ts';
 import { labelText } from '../format.ts';
+import { useRead } from '../operations.ts';
 import { connect, type Display } from '../parts/console-link.ts';
 import { Card, Empty, Heading, Loaded, Problem } from '../parts/layout.tsx';
-import type { Failure, Vm } from '../resources.ts';
+import type { Failure } from '../resources.ts';
 
 /** Each is several times the size of the page, so it loads on demand. */
 const displays =
   { console: () => import('../parts/terminal.ts'), screen: () => import('../parts/screen.ts') };
 
 function DisplayPage({ id, kind }: { id: string; kind: keyof typeof displays }) {
-  const vm = useResource<Vm>(url`vms/${id}`, 1_000);
+  const vm = useRead('getVm', { vm: id }, 1_000);
   const [place, exit] = [useRef<HTMLDivElement>(null), useRef<HTMLAnchorElement>(null)];
   const [display, setDisplay] = useState<Display>();
   const [{ state, failure }, setLink] =
@@ -68,10 +68,10 @@ function Log({ title, text }: { title: string; text: string }) {
 export const LogsPage = ({ id }: { id: string }) => (
   <>
     <Heading title={`Logs of ${id}`}>
-      <button onClick={() => events.dispatchEvent(new Event('changed'))}>Refresh</button>
+      <button onClick={refresh}>Refresh</button>
       <a class="button" href={url`#/vms/${id}`}>Show VM</a>
     </Heading>
-    <Loaded from={useResource<VmLogs>(url`vms/${id}/logs`, endedMs)}>
+    <Loaded from={useRead('getVmLogs', { vm: id }, endedMs)}>
       {({ console, qemu }) =>
         <><Log title="Serial console" text={console} /><Log title="QEMU" text={qemu} /></>}
     </Loaded>

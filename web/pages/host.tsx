@@ -1,15 +1,19 @@
 /** One host: its VMs, cordons, and its running or latest evacuation. */
-import { post, slowMs, url, useResource, useRights } from '../api.ts';
-import { sizeText, spanText, timeText } from '../format.ts';
-import { AcceptLoss, Action, Field, FormAction, withAcceptLoss } from '../parts/actions.tsx';
+import { refresh, slowMs, url } from '../api.ts';
+import { labelText, sizeText, spanText, timeText } from '../format.ts';
+import { useRead } from '../operations.ts';
 import { Meter } from '../parts/charts.tsx';
 import { HostProblems } from '../parts/host-problems.tsx';
+import { LabelsAction, labelsText } from '../parts/labels.tsx';
 import {
   Badge, Card, Facts, Heading, Loaded, Problem, Table, Tabs, TemporalLink, VmLink,
 } from '../parts/layout.tsx';
+import { OperationAction } from '../parts/operation-form.tsx';
 import { UsageGraphs } from '../parts/usage-graphs.tsx';
-import type { Evacuation, Host, Vm } from '../resources.ts';
-import { VmTable } from './vms.tsx';
+import type { Host, Vm } from '../resources.ts';
+import { HostResources } from './host-resources.tsx';
+import { useVms, VmList } from './vm/list.tsx';
+import { acceptLoss } from './vm/migrate.tsx';
 
 export function hostState({ silent, cordoned, facts }: Host): string {
   if (silent) return facts.features.includes('edge') ? 'offline' : 'silent';
@@ -19,10 +23,9 @@ export function hostState({ silent, cordoned, facts }: Host): string {
 export const assignedBytes = (vms: readonly Vm[]): number => vms
   .filter(({ state }) => state !== 'stopped').reduce((sum, vm) => sum + vm.memoryBytes, 0);
 
-function EvacuationCard({ path }: { path: string }) {
-  const { operates } = useRights();
+function EvacuationCard({ host }: { host: string }) {
   const { data } =
-    useResource<Evacuation>(path, (one) => (one?.closedAs === null ? 1_000 : slowMs));
+    useRead('getEvacuation', { host }, (one) => (one?.closedAs === null ? 1_000 : slowMs));
   if (data === undefined) return null;
   const { status: { outcome, paused, phase, rows, startedAtMs }, progress, closedAs } = data;
   const verb = paused ? 'resume' : 'pause';
@@ -40,10 +43,11 @@ function EvacuationCard({ path }: { path: string }) {
           .map(({ message, detail }) => <p>{message}: {detail}</p>),
       }} />
       <div class="actions">
-        {operates && closedAs === null && (
+        {closedAs === null && (
           <>
-            <Action label={paused ? 'Resume' : 'Pause'} run={() => post(`${path}/${verb}`)} />
-            <Action label="Cancel evacuation" kind="danger" run={() => post(`${path}/cancel`)} />
+            <OperationAction id={`${verb}Evacuation`} label={labelText(verb)} given={{ host }} />
+            <OperationAction id="cancelEvacuation" label="Cancel evacuation" kind="danger"
+              given={{ host }} />
           </>
         )}
         <TemporalLink to={data.workflowUrl} />
@@ -52,30 +56,31 @@ function EvacuationCard({ path }: { path: string }) {
   );
 }
 
+function HostActions({ of: { host, cordoned, silent, labels } }: { of: Host }) {
+  const verb = cordoned ? 'uncordon' : 'cordon';
+  return (
+    <>
+      <LabelsAction of={{ host }} labels={labels} />
+      <OperationAction id={`${verb}Host`} label={labelText(verb)} given={{ host }} />
+      <OperationAction id="drainHost" label="Drain" kind="primary" title={`Drain ${host}`}
+        isOffered={!silent} given={{ host }} onStart={refresh}
+        ask={{ bandwidth: 'Bandwidth limit', concurrency: 'Migrations at once', acceptLoss }}>
+        <p>Live-migrates every VM to other hosts. {host} stays cordoned afterwards.</p>
+      </OperationAction>
+    </>
+  );
+}
+
 export function HostPage({ id: place }: { id: string }) {
   const [id = '', tab = ''] = place.split('/');
-  const path = url`hosts/${id}`;
-  const [host, vms] = [useResource<Host>(path, slowMs), useResource<Vm[]>(url`vms?host=${id}`)];
-  const { operates } = useRights();
-  const isCordoned = host.data?.cordoned;
+  const [host, vms] = [useRead('getHost', { host: id }, slowMs), useVms({ host: id })];
   return (
     <>
       <Heading title={`Host ${id}`} state={host.data && hostState(host.data)}>
-        {operates && host.data && (
-          <>
-            <Action label={isCordoned ? 'Uncordon' : 'Cordon'}
-              run={() => post(`${path}/${isCordoned ? 'uncordon' : 'cordon'}`)} />
-            <FormAction label="Drain" kind="primary" title={`Drain ${id}`}
-              run={(fields) => post(`${path}/drain`, withAcceptLoss(fields))}>
-              <p>Live-migrates every VM to other hosts. {id} stays cordoned afterwards.</p>
-              <Field label="Bandwidth limit" name="bandwidth" hint="none, or e.g. 100MB/s" />
-              <AcceptLoss />
-            </FormAction>
-          </>
-        )}
+        {host.data && <HostActions of={host.data} />}
       </Heading>
       <Loaded from={host}>
-        {({ facts, silentForMs }) => (
+        {({ facts, silentForMs, labels }) => (
           <>
             <HostProblems hosts={host.data ? [host.data] : []} />
             <Card>
@@ -85,12 +90,14 @@ export function HostPage({ id: place }: { id: string }) {
                 'Last heartbeat': `${spanText(silentForMs)} ago`,
                 'Migration address': facts.migrationAddress, 'Segments': facts.segments.join(', '),
                 'QEMU': `${facts.qemuVersion}, ${facts.accelerator.toUpperCase()}`,
-                'Kernel': facts.kernelRelease,
+                'Kernel': facts.kernelRelease, 'Labels': labelsText(labels) || null,
               }} />
             </Card>
-            <EvacuationCard path={`${path}/evacuation`} />
+            <EvacuationCard host={id} />
             <Tabs base={url`#/hosts/${id}`} chosen={tab} of={{
-              Guests: <Card><VmTable vms={vms.data ?? []} empty="No VM is here." /></Card>,
+              VMs:
+                <Loaded from={vms}>{(all) => <VmList vms={all} empty="No VM is here." />}</Loaded>,
+              Resources: <HostResources host={id} />,
               Graphs: <UsageGraphs of={{ host: id }} />,
             }} />
           </>

@@ -2,20 +2,21 @@
 import { useEffect, useState } from 'preact/hooks';
 import { failureReport } from '../../contracts/failures.ts';
 import type { MigrationOutcome, MigrationStatus } from '../../contracts/migration.ts';
-import { endedMs, post, url, useResource, useRights } from '../api.ts';
+import { endedMs, url } from '../api.ts';
 import { labelText, rateText, sizeText, spanText, timeText } from '../format.ts';
-import { Action } from '../parts/actions.tsx';
+import { useRead } from '../operations.ts';
 import { Meter, RateChart, spansOf, Timeline, type RateSample } from '../parts/charts.tsx';
 import {
   Badge, Card, Facts, Heading, Loaded, Problem, Table, TemporalLink, VmLink,
 } from '../parts/layout.tsx';
-import type { Migration, MigrationRow, Vm } from '../resources.ts';
+import { OperationAction, Project } from '../parts/operation-form.tsx';
+import type { Migration, MigrationRow } from '../resources.ts';
 
 /** Ten minutes. */
 const sampleCountMax = 1_200;
 
 const useMigration = (id: string, everyMs: number) =>
-  useResource<Migration>(url`migrations/${id}`, (one) => (one?.status.outcome ? endedMs : everyMs));
+  useRead('getMigration', { migration: id }, (one) => (one?.status.outcome ? endedMs : everyMs));
 
 const stateOf = ({ outcome, progress, phase }: MigrationStatus): string =>
   outcome?.kind ?? (progress?.paused ? 'paused' : phase);
@@ -25,8 +26,8 @@ const listedState = ({ phase, outcome, source, closedAtMs }: MigrationRow): stri
   (outcome === 'failed' && ['', 'unknown'].includes(source) ? 'refused'
     : (closedAtMs === null ? phase : outcome) || 'queued');
 
-export const MigrationTable = ({ path }: { path: string }) => (
-  <Loaded from={useResource<MigrationRow[]>(path)}>
+export const MigrationTable = ({ vm: only }: { vm?: string }) => (
+  <Loaded from={useRead('listMigrations', { vm: only, limit: 100 })}>
     {(rows) => (
       <Table rows={rows} empty="No migration yet. Start one from a VM's page." columns={{
         Migration: ({ migration, vm, source, target }) =>
@@ -40,7 +41,7 @@ export const MigrationTable = ({ path }: { path: string }) => (
 );
 
 export const MigrationsPage = () => (
-  <><Heading title="Migrations" /><Card><MigrationTable path="migrations?limit=100" /></Card></>
+  <><Heading title="Migrations" /><Card><MigrationTable /></Card></>
 );
 
 /** One line, for other pages. */
@@ -57,7 +58,7 @@ export function MigrationProgress({ id }: { id: string }) {
   );
 }
 
-const outlooks: Readonly<Record<string, string>> = {
+export const outlooks: Readonly<Record<string, string>> = {
   'not-converging': 'The guest dirties memory faster than it is sent.',
   'past-deadline': 'At this rate the migration misses its deadline.',
 };
@@ -122,15 +123,13 @@ function Ended({ outcome, budgetMs }: { outcome: MigrationOutcome; budgetMs: num
 }
 
 function Commands({ id, status }: { id: string; status: MigrationStatus }) {
-  const { operates } = useRights(useResource<Vm>(url`vms/${status.vm}`, endedMs).data?.project);
-  const verb = status.progress?.paused ? 'resume' : 'pause';
-  return operates ? (
-    <>
-      <Action label={labelText(verb)} run={() => post(url`migrations/${id}/${verb}`)} />
-      <Action label="Cancel migration" kind="danger"
-        run={() => post(url`migrations/${id}/cancel`)} />
-    </>
-  ) : null;
+  const [verb, given] = [status.progress?.paused ? 'resume' : 'pause', { migration: id }] as const;
+  return (
+    <Project.Provider value={useRead('getVm', { vm: status.vm }, endedMs).data?.project}>
+      <OperationAction id={`${verb}Migration`} label={labelText(verb)} given={given} />
+      <OperationAction id="cancelMigration" label="Cancel migration" kind="danger" given={given} />
+    </Project.Provider>
+  );
 }
 
 export function MigrationPage({ id }: { id: string }) {

@@ -1,12 +1,14 @@
 /** The cluster at a glance: what needs attention, then its sites and hosts with their VMs. */
-import { slowMs, url, useResource } from '../api.ts';
-import { countText, labelText, sizeText, spanText } from '../format.ts';
+import { slowMs, url } from '../api.ts';
+import { compareNames, countText, labelText, sizeText, spanText } from '../format.ts';
+import { useRead, type Answer } from '../operations.ts';
 import { Meter } from '../parts/charts.tsx';
 import { Badge, Card, Empty, Facts, Heading, Loaded, Problem, toneOf } from '../parts/layout.tsx';
-import type { Drill, Host, Protection, RolloutRow, Site, Status, Vm } from '../resources.ts';
+import type { Host, Site, Vm } from '../resources.ts';
 import { planOf } from './drills.tsx';
 import { assignedBytes, hostState } from './host.tsx';
 import { MigrationProgress } from './migrations.tsx';
+import { CreateLink, useVms } from './vm/list.tsx';
 
 const shownCountMax = 24;
 
@@ -16,10 +18,12 @@ interface Concern {
   readonly link?: string;
 }
 
-function useConcerns(hosts: Host[], vms: Vm[], protections: Protection[]): Concern[] {
-  const { parts = [] } = useResource<Status>('status', 3 * slowMs).data ?? {};
-  const rollouts = useResource<RolloutRow[]>('rollouts?limit=20', slowMs).data ?? [];
-  const drills = useResource<Drill[]>('drills?limit=20', 3 * slowMs).data ?? [];
+function useConcerns(
+  hosts: readonly Host[], vms: readonly Vm[], protections: Answer<'listProtections'>,
+): Concern[] {
+  const { parts = [] } = useRead('getStatus', {}, 3 * slowMs).data ?? {};
+  const rollouts = useRead('listRollouts', { limit: 20 }, slowMs).data ?? [];
+  const drills = useRead('listDrills', { limit: 20 }, 3 * slowMs).data ?? [];
   const lastDrills = drills.filter((one) => one === drills.find((other) =>
     planOf(other.id) === planOf(one.id) && other.state !== 'running'));
   return [
@@ -76,17 +80,17 @@ const Sites = ({ sites }: { sites: readonly Site[] }) => (
 );
 
 export function OverviewPage() {
-  const [hosts, vms] = [useResource<Host[]>('hosts', slowMs), useResource<Vm[]>('vms')];
-  const sites = useResource<Site[]>('sites', slowMs);
-  const protections = useResource<Protection[]>('protections', slowMs).data;
+  const [hosts, vms] = [useRead('listHosts', {}, slowMs), useVms()];
+  const sites = useRead('listSites', {}, slowMs);
+  const protections = useRead('listProtections', {}, slowMs).data;
   const concerns = useConcerns(hosts.data ?? [], vms.data ?? [], protections ?? []);
-  const byHost = Map.groupBy(vms.data ?? [], ({ host }) => host);
+  const byHost = Map.groupBy(vms.data ?? [], ({ host }): string | null => host);
   const moving = vms.data?.filter(({ state, migration }) => state === 'migrating' && migration);
-  const share = <T,>(all: T[] | undefined, test: (one: T) => boolean) => (all === undefined ? '–'
-    : <>{all.filter(test).length} <small>of {all.length}</small></>);
+  const share = <T,>(all: readonly T[] | undefined, test: (one: T) => boolean) =>
+    (all === undefined ? '–' : <>{all.filter(test).length} <small>of {all.length}</small></>);
   return (
     <>
-      <Heading title="Overview" />
+      <Heading title="Overview"><CreateLink /></Heading>
       <Problem failure={hosts.failure ? null : vms.failure ?? sites.failure} />
       {concerns.length > 0 && (
         <Card title="Needs attention">
@@ -115,7 +119,7 @@ export function OverviewPage() {
           ? <Empty>No host has joined. Add one with <code>novacron host join</code>.</Empty>
           : (
             <div class="grid">
-              {all.map((host) =>
+              {all.toSorted((a, b) => compareNames(a.host, b.host)).map((host) =>
                 <HostCard key={host.host} host={host} vms={byHost.get(host.host) ?? []} />)}
             </div>
           ))}

@@ -1,25 +1,39 @@
 /** The list of rollouts, and one rollout with its waves, gates and approvals. */
-import type { RolloutCommand } from '../../contracts/rollout/rollout.ts';
-import { endedMs, post, url, useResource, useRights } from '../api.ts';
+import { endedMs, url } from '../api.ts';
 import { labelText, timeText } from '../format.ts';
-import { Action, FormAction } from '../parts/actions.tsx';
+import { useRead } from '../operations.ts';
+import { goTo } from '../parts/actions.tsx';
 import {
   Badge, Card, Facts, Heading, Loaded, Problem, Table, TemporalLink, toneOf,
 } from '../parts/layout.tsx';
-import type { Rollout, RolloutRow } from '../resources.ts';
+import { OperationAction } from '../parts/operation-form.tsx';
+import type { Rollout } from '../resources.ts';
+
+const Flags = () => (
+  <small>Flags: {useRead('listFlags', {}, endedMs).data?.map(({ name }) => name).join(', ')}</small>
+);
+
+const Start = () => (
+  <OperationAction id="startRollout" label="Start rollout" kind="primary" title="Start a rollout"
+    onStart={({ workflowId }) => goTo(url`#/rollouts/${workflowId.replace(/^.*\//, '')}`)}
+    ask={{ change: 'Change', soak: 'Soak time', approval: 'Ask for approval before later waves' }}
+    more={{ hosts: 'Hosts', timeout: 'Time for each host', roundTrips: 'Test migrations' }}>
+    <Flags />
+  </OperationAction>
+);
 
 export const RolloutsPage = () => (
   <>
-    <Heading title="Rollouts" />
+    <Heading title="Rollouts"><Start /></Heading>
     <Card>
-      <Loaded from={useResource<RolloutRow[]>('rollouts?limit=100')}>
+      <Loaded from={useRead('listRollouts', { limit: 100 })}>
         {(rows) => (
           <Table rows={rows} columns={{
             Rollout: ({ name }) => <a href={url`#/rollouts/${name}`}>{name}</a>,
             State: ({ state }) => <Badge state={state} />,
             Change: ({ change }) => <code>{change}</code>,
             Started: ({ startedAtMs }) => timeText(startedAtMs),
-          }} empty={<>No rollout yet. Start one with <code>novacron rollout start</code>.</>} />
+          }} empty="No rollout yet. It changes hosts in waves, and stops if one gets worse." />
         )}
       </Loaded>
     </Card>
@@ -27,17 +41,17 @@ export const RolloutsPage = () => (
 );
 
 function Commands({ rollout: { name, paused, phase, waves } }: { rollout: Rollout }) {
-  const run = (command: RolloutCommand) => () => post(url`rollouts/${name}/${command}`);
   const verb = paused ? 'resume' : 'pause';
   const next = waves.findIndex(({ state }) => state !== 'passed') + 1;
   return (
     <>
-      <Action label={labelText(verb)} run={run(verb)} />
-      <FormAction label="Undo" kind="danger" title={`Undo ${name}`} run={run('undo')}>
+      <OperationAction id={`${verb}Rollout`} label={labelText(verb)} given={{ name }} />
+      <OperationAction id="undoRollout" label="Undo" kind="danger" title={`Undo ${name}`}
+        given={{ name }}>
         <p>Stops the rollout and restores the hosts that it has changed.</p>
-      </FormAction>
-      {phase === 'approval'
-        && <Action label={`Approve wave ${next}`} kind="primary" run={run('approve')} />}
+      </OperationAction>
+      <OperationAction id="approveRollout" label={`Approve wave ${next}`} kind="primary"
+        isOffered={phase === 'approval'} given={{ name }} />
     </>
   );
 }
@@ -65,14 +79,13 @@ const Waves = ({ rollout: { waves, hosts } }: { rollout: Rollout }) => waves.map
 ));
 
 export function RolloutPage({ id }: { id: string }) {
-  const rollout =
-    useResource<Rollout>(url`rollouts/${id}`, (one) => (one?.outcome ? endedMs : 1_000));
+  const rollout = useRead('getRollout', { name: id }, (one) => (one?.outcome ? endedMs : 1_000));
   const { data } = rollout;
   return (
     <>
       <Heading title={`Rollout ${id}`}
         state={data && (data.outcome ?? (data.paused ? 'paused' : data.phase))}>
-        {useRights().operates && data?.outcome === null && <Commands rollout={data} />}
+        {data?.outcome === null && <Commands rollout={data} />}
         <TemporalLink to={data?.workflowUrl} />
       </Heading>
       <Loaded from={rollout}>

@@ -138,12 +138,13 @@ export function Field({ label, name, value, hint, help, isRequired, type }: Labe
   );
 }
 
-export const GraceField = () =>
-  <Field label="Time to shut down, before it is powered off" name="grace" hint="60s" />;
+export const Confirmation = ({ word }: { word: string }) =>
+  <label>Type "{word}" to confirm<input required pattern={word} autocomplete="off" /></label>;
 
 /** `blank` names the choice that leaves the field out. */
-export function Choice({ label, name, value, of, blank, onChoose }: Labelled & {
+export function Choice({ label, name, value, of, blank, onChoose, textOf = String }: Labelled & {
   of: readonly string[]; blank?: string | undefined; onChoose?: (value: string) => void;
+  textOf?: (value: string) => string;
 }) {
   const id = useId();
   return (
@@ -152,7 +153,8 @@ export function Choice({ label, name, value, of, blank, onChoose }: Labelled & {
       <select {...{ id, name }} required={blank === undefined}
         onChange={({ currentTarget }) => onChoose?.(currentTarget.value)}>
         {blank && <option value="">{blank}</option>}
-        {of.map((one) => <option key={one} selected={one === value}>{one}</option>)}
+        {of.map((one) =>
+          <option key={one} value={one} selected={one === value}>{textOf(one)}</option>)}
       </select>
     </div>
   );
@@ -161,10 +163,9 @@ export function Choice({ label, name, value, of, blank, onChoose }: Labelled & {
 export const Check = ({ label, name, isOn = false }: Labelled & { isOn?: boolean }) =>
   <label class="check"><input type="checkbox" name={name} defaultChecked={isOn} />{label}</label>;
 
-export const AcceptLoss = () =>
-  <Check name="acceptLoss" label="Migrate even if a VM loses its network or its protection" />;
-
-export const withAcceptLoss = ({ acceptLoss, ...fields }: Fields) =>
-  ({ ...fields, ...(acceptLoss !== undefined && { acceptLoss: true }) });
+/** For an operation that would replace what has that name. */
+export function refuseTaken(name: string | undefined, all: readonly { name: string }[] = []): void {
+  if (all.some((one) => one.name === name)) throw new Error(`${name} exists already`);
+}
 
 export const goTo = (link: string): void => { location.hash = link; };

@@ -35,10 +35,12 @@ export const Card = (
 );
 
 const statesByTone = Object.entries({
-  good: 'running ready completed passed pass replicating moved changed trusted connected',
+  good: 'running ready completed passed pass replicating moved changed trusted connected '
+    + 'succeeded uplink',
   bad: 'fail failed failing silent damaged missed halted rolled-back terminated disconnected '
-    + 'quarantined byzantine at-risk',
-  warn: 'cordoned approval paused skipped partial suspect unknown no-data refused compensating',
+    + 'quarantined byzantine missing no-carrier at-risk',
+  warn: 'cordoned approval paused skipped partial suspect unknown no-data refused compensating '
+    + 'host-local',
   idle: 'stopped cancelled aborted undone waiting elsewhere left sealed restored deferred offline',
 });
 
@@ -53,7 +55,7 @@ export const Badge = ({ state }: { state: string }) => (
 );
 
 /** Messages put commands in backticks. */
-const withCode = (text: string) =>
+export const withCode = (text: string) =>
   text.split('`').map((part, index) => (index % 2 === 1 ? <kbd>{part}</kbd> : part));
 
 export const Problem = ({ failure, children }: Parent & { failure: Failure | null | undefined }) =>
@@ -86,6 +88,11 @@ export const Facts = ({ of, large }: { of: Record<string, ComponentChildren>; la
   </dl>
 );
 
+export const Filter = ({ hint, onChange }: { hint: string; onChange: (text: string) => void }) => (
+  <input type="search" aria-label="Filter" placeholder={hint}
+    onInput={({ currentTarget }) => onChange(currentTarget.value)} />
+);
+
 const rowCountStep = 100;
 
 /** A narrow screen shows each row as a block of labelled cells. */
@@ -115,7 +122,7 @@ export function Table<Row>({ rows, columns, empty }: {
       </table>
       {rows.length > countMax && (
         <button onClick={() => setCountMax(countMax + rowCountStep)}>
-          Show more ({rows.length - countMax} left)
+          Show more ({(rows.length - countMax).toLocaleString()} left)
         </button>
       )}
     </>

@@ -2,6 +2,7 @@
 import { createContext, type ComponentChildren } from 'preact';
 import { useContext, useState } from 'preact/hooks';
 import type { FormField } from '../../contracts/api/catalog.ts';
+import type { CreateProgress } from '../../contracts/vm-lifecycle.ts';
 import { sentenceText } from '../format.ts';
 import { call, entryOf, perform, useMay, type Answer, type Id, type Input } from '../operations.ts';
 import type { Operation } from '../resources.ts';
@@ -61,9 +62,22 @@ export function inputOf<One extends Id>(id: One, form: Fields, asked: object = {
 export const More = ({ children }: Parent) =>
   <details><summary>More options</summary><div class="fields">{children}</div></details>;
 
+/** A creation reports the disk that it copies, or the image that it fetches. */
+export function Progress({ operation }: { operation: Operation }) {
+  const { disk, fetching, percent = operation.percent } =
+    { ...operation.progress } as Partial<CreateProgress>;
+  const step = fetching ? `Fetching ${fetching}` : disk ? `Copying ${disk}` : 'Working';
+  return (
+    <div class="field whole">
+      <progress aria-label="Progress" max={100} value={percent} />
+      <small>{step}{percent === undefined ? '…' : `: ${Math.floor(percent)} %`}</small>
+    </div>
+  );
+}
+
 export const Running = ({ operation }: { operation: Operation | undefined }) => operation && (
   <div class="fields" role="status">
-    <progress aria-label="Progress" max={100} value={operation.percent} />
+    <Progress operation={operation} />
     <small>It goes on if you close this window, and is listed under Tasks.</small>
   </div>
 );

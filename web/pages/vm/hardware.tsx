@@ -1,11 +1,15 @@
 /** A VM's hardware, and the edits of its spec. */
-import type { SpecChanges } from '../../contracts/guest/edit.ts';
-import type { SpecVersion } from '../../contracts/guest/spec-versions.ts';
-import type { DiskSpec, VmSpec } from '../../contracts/runner.ts';
-import { complete, slowMs, url, useResource, useRights } from '../api.ts';
-import { sizeText, timeText } from '../format.ts';
-import { Check, Choice, Field, FormAction, type Fields } from '../parts/actions.tsx';
-import { Card, Facts, Loaded, Table, type Parent } from '../parts/layout.tsx';
+import type { SpecChanges } from '../../../contracts/guest/edit.ts';
+import type { DiskSpec, VmSpec } from '../../../contracts/runner.ts';
+import { slowMs } from '../../api.ts';
+import { sizeText, timeText } from '../../format.ts';
+import { useMay, useRead } from '../../operations.ts';
+import {
+  Check, Choice, Confirmation, Field, refuseTaken, type Fields,
+} from '../../parts/actions.tsx';
+import { Card, Facts, Loaded, Table, type Parent } from '../../parts/layout.tsx';
+import { OperationAction } from '../../parts/operation-form.tsx';
+import { ImageChoice } from '../images.tsx';
 
 interface Props {
   readonly spec: VmSpec;
@@ -13,22 +17,25 @@ interface Props {
 
 const switches = { screen: 'Screen', guestAgent: 'Guest agent', watchdog: 'Watchdog' } as const;
 
-function Edit({ spec, label, title, changes, children }: Props & Parent & {
-  label: string; title: string; changes: (fields: Fields) => SpecChanges;
-}) {
-  const run = async ({ restart, ...fields }: Fields) => complete(
-    url`vms/${spec.name}`, { changes: changes(fields), restart: restart !== undefined }, 'PATCH');
-  return useRights().operates ? (
-    <FormAction label={label} title={title} run={run}>
-      {children}
-      <Check label="Allow a restart (--restart)" name="restart" />
-    </FormAction>
-  ) : null;
+interface EditProps extends Props, Parent {
+  readonly label: string;
+  readonly title: string;
+  readonly changes: (fields: Fields) => SpecChanges;
+  readonly discardDisks?: string[];
+  /** The members of the VM's project may make only some edits. */
+  readonly isForMembers?: true;
 }
+
+const Edit = ({ spec, changes, discardDisks, isForMembers, ...dialog }: EditProps) =>
+  (useMay()('editVm') || isForMembers) && (
+    <OperationAction id="editVm" {...dialog} ask={{ restart: 'Allow a restart (--restart)' }}
+      given={({ restart: _, ...form }) =>
+        ({ vm: spec.name, changes: changes(form), discardDisks })} />
+  );
 
 /** An edit under a name in use would change that device. */
 function added(list: 'disks' | 'nics', spec: VmSpec, name: string, fields: object): SpecChanges {
-  if (spec[list].some((one) => one.name === name)) throw new Error(`${name} exists already`);
+  refuseTaken(name, spec[list]);
   return Object.fromEntries(
     Object.entries(fields).map(([key, value]) => [`${list}.${name}.${key}`, value]));
 }
@@ -41,18 +48,20 @@ function freeName(prefix: string, devices: readonly { name: string }[]): string 
 
 function Machine({ spec }: Props) {
   const keys = Object.keys(switches) as (keyof typeof switches)[];
+  const editsAll = useMay()('editVm');
+  const editable = editsAll ? keys : [];
   const changes = (fields: Fields): SpecChanges => Object.fromEntries([
     ...Object.entries(fields).filter(([key]) => !Object.hasOwn(switches, key)),
-    ...keys.filter((key) => (key in fields) !== (spec[key] === true))
+    ...editable.filter((key) => (key in fields) !== (spec[key] === true))
       .map((key) => [key, key in fields]),
   ]);
   return (
-    <Card title="Hardware" aside={
-      <Edit spec={spec} label="Edit" title={`Edit ${spec.name}`} changes={changes}>
+    <Card title="Machine" aside={
+      <Edit spec={spec} label="Edit" title={`Edit ${spec.name}`} changes={changes} isForMembers>
         <Field label="Memory" name="memory" hint={sizeText(spec.memoryBytes)} />
         <Field label="vCPUs" name="vcpuCount" hint={String(spec.vcpuCount)} />
-        <Field label="CPU model" name="cpuModel" hint={spec.cpuModel} />
-        {keys.map((key) => <Check label={switches[key]} name={key} isOn={spec[key] === true} />)}
+        {editsAll && <Field label="CPU model" name="cpuModel" hint={spec.cpuModel} />}
+        {editable.map((key) => <Check label={switches[key]} name={key} isOn={!!spec[key]} />)}
       </Edit>
     }>
       <Facts of={{
@@ -65,28 +74,42 @@ function Machine({ spec }: Props) {
   );
 }
 
-const DiskAction = ({ spec, disk: { name, cdrom, sizeBytes } }: Props & { disk: DiskSpec }) => (
-  cdrom ? <Edit spec={spec} label="Eject" title={`Eject ${name}`}
-    changes={() => ({ [`disks.${name}`]: null })} /> : (
-    <Edit spec={spec} label="Resize" title={`Resize ${name}`}
-      changes={({ size }) => ({ [`disks.${name}.size`]: size })}>
-      <p>A disk can only grow. Afterwards, grow its partition in the guest.</p>
-      <Field label="New size" name="size" hint={`more than ${sizeText(sizeBytes)}`} isRequired />
-    </Edit>
-  ));
+const DiskAction = ({ spec, disk: { name, cdrom, sizeBytes } }: Props & { disk: DiskSpec }) => {
+  const removal = { spec, changes: () => ({ [`disks.${name}`]: null }) };
+  return cdrom ? <Edit {...removal} label="Eject" title={`Eject ${name}`} /> : (
+    <div class="actions">
+      <Edit spec={spec} label="Resize" title={`Resize ${name}`} isForMembers
+        changes={({ size }) => ({ [`disks.${name}.size`]: size })}>
+        <p>A disk can only grow. Afterwards, grow its partition in the guest.</p>
+        <Field label="New size" name="size" hint={`more than ${sizeText(sizeBytes)}`} isRequired />
+      </Edit>
+      <Edit {...removal} label="Remove" title={`Remove ${name}`} discardDisks={[name]}>
+        <p>Its data is deleted.</p>
+        <Confirmation word={name} />
+      </Edit>
+    </div>
+  );
+};
 
-const Disks = ({ spec }: Props) => (
-  <Card title="Disks" aside={
+const DiskAdditions = ({ spec }: Props) => (
+  <div class="actions">
+    <Edit spec={spec} label="Insert ISO" title={`Add a CD-ROM to ${spec.name}`} changes={({ iso }) =>
+      added('disks', spec, freeName('cd', spec.disks), { sourceImage: iso, cdrom: true })}>
+      <ImageChoice kind="iso" />
+    </Edit>
     <Edit spec={spec} label="Add disk" title={`Add a disk to ${spec.name}`}
-      changes={({ name = freeName('disk', spec.disks), cdrom, ...fields }) =>
-        added('disks', spec, name, { ...fields, ...(cdrom && { cdrom: true }) })}>
+      changes={({ name = freeName('disk', spec.disks), ...fields }) =>
+        added('disks', spec, name, fields)}>
       <Field label="Name" name="name" hint={freeName('disk', spec.disks)} />
       <Field label="Size" name="size" hint="e.g. 20G" />
       <Field label="Image" name="sourceImage" hint="none, or its path on a host" />
       <Choice label="Bus" name="bus" of={['scsi', 'sata', 'ide', 'nvme']} blank="Default" />
-      <Check label="CD-ROM" name="cdrom" />
     </Edit>
-  }>
+  </div>
+);
+
+const Disks = ({ spec }: Props) => (
+  <Card title="Disks" aside={<DiskAdditions spec={spec} />}>
     <Table rows={spec.disks} empty="It has no disk." columns={{
       Disk: ({ name }) => name,
       Size: ({ sizeBytes }) => sizeText(sizeBytes),
@@ -123,9 +146,9 @@ function valueText(field: string, value: unknown): string {
   return typeof value === 'string' ? value : JSON.stringify(value, null, 1);
 }
 
-const Edits = ({ spec }: Props) => (
+export const Edits = ({ vm }: { vm: string }) => (
   <Card title="Edits">
-    <Loaded from={useResource<SpecVersion[]>(url`vms/${spec.name}/history`, slowMs)}>
+    <Loaded from={useRead('listSpecVersions', { vm }, slowMs)}>
       {(versions) => (
         <Table empty="It has the spec that it was created with."
           rows={versions.flatMap((one) => one.changes.map((change) => ({ ...one, ...change })))}
@@ -145,6 +168,5 @@ export const Hardware = ({ spec }: Props) => (
   <>
     <Machine spec={spec} />
     <div class="grid wide"><Disks spec={spec} /><Nics spec={spec} /></div>
-    <Edits spec={spec} />
   </>
 );

@@ -1,0 +1,115 @@
+/** Projects, with what they use of their quotas. */
+import type { Amounts } from '../../contracts/api/project.ts';
+import { gib, parseBytes } from '../../contracts/units.ts';
+import { endedMs, slowMs, url } from '../api.ts';
+import { sizeText } from '../format.ts';
+import { useRead, type Item } from '../operations.ts';
+import { Field, refuseTaken, type Fields } from '../parts/actions.tsx';
+import { Meter } from '../parts/charts.tsx';
+import { Card, Empty, Facts, Heading, Loaded } from '../parts/layout.tsx';
+import { OperationAction, OperationFields } from '../parts/operation-form.tsx';
+
+type Project = Item<'listProjects'>;
+
+function readCount(text: string): number {
+  if (/^\d+$/.test(text)) return Number(text);
+  throw new Error(`"${text}" is not a whole number`);
+}
+
+function readSize(text: string): number {
+  if (/\D$/.test(text)) return parseBytes(text);
+  throw new Error(`Write ${text} with its unit, such as ${text}G`);
+}
+
+const count = { read: readCount, shown: String, exact: String };
+const size = {
+  read: readSize, shown: sizeText,
+  exact: (bytes: number) => (bytes % gib === 0 ? `${bytes / gib}GiB` : `${bytes}B`),
+};
+const amounts = [
+  { key: 'vmCount', label: 'VMs', ...count }, { key: 'vcpuCount', label: 'vCPUs', ...count },
+  { key: 'memoryBytes', label: 'Memory', ...size }, { key: 'diskBytes', label: 'Disks', ...size },
+] as const;
+
+const quotaOf = (form: Fields): Partial<Amounts> => Object.fromEntries(
+  amounts.filter(({ key }) => key in form).map(({ key, read }) => [key, read(form[key]!)]));
+
+function Settings({ project }: { project?: Project }) {
+  const templates = useRead('listTemplates', {}, endedMs).data?.map(({ name }) => name);
+  const segments = useRead('listHosts', {}, endedMs).data?.flatMap(({ facts }) => facts.segments);
+  const some = (label: string, own: readonly string[] = [], all: readonly string[] = []) => (
+    { label, value: own.join(', '), help: `any of: ${[...new Set(all)].join(', ') || 'none yet'}` });
+  return (
+    <>
+      <div class="fields columns">
+        {amounts.map(({ key, label, exact }) => {
+          const limit = project?.quota[key];
+          return <Field label={label} name={key} hint="no limit"
+            value={limit === undefined ? '' : exact(limit)} />;
+        })}
+      </div>
+      <OperationFields id="setProject" ask={{
+        templates: some('Templates', project?.templates, templates),
+        segments: some('Networks', project?.segments, segments),
+        hosts: { label: 'Hosts', value: project?.hosts, help: 'any, or a label such as pool=shop' },
+      }} />
+    </>
+  );
+}
+
+function ProjectCard({ project }: { project: Project }) {
+  const { name, quota, usage, templates, segments, hosts = 'Any' } = project;
+  return (
+    <Card title={<a href={url`#/search/project=${name}`}>{name}</a>} aside={
+      <div class="actions">
+        <OperationAction id="setProject" label="Edit" title={`Edit ${name}`}
+          given={(form) => ({ project: name, quota: quotaOf(form) })}>
+          <Settings project={project} />
+        </OperationAction>
+        <OperationAction id="deleteProject" label="Delete" kind="danger" title={`Delete ${name}`}
+          given={{ project: name }}>
+          <p>It must have no VMs. Its tokens are revoked.</p>
+        </OperationAction>
+      </div>
+    }>
+      <div class="fields columns">
+        {amounts.map(({ key, label, shown }) => (
+          <div class="field">
+            {label}: {shown(usage[key])}
+            {quota[key] === undefined ? ', no limit' : ` of ${shown(quota[key])}`}
+            <Meter label={label} value={quota[key] ? usage[key] : 0} max={quota[key] ?? 1} />
+          </div>
+        ))}
+      </div>
+      <Facts of={{
+        Templates: templates.join(', ') || 'None', Networks: segments.join(', ') || 'None',
+        Hosts: hosts,
+      }} />
+    </Card>
+  );
+}
+
+export function ProjectsPage() {
+  const projects = useRead('listProjects', {}, slowMs);
+  const given = (form: Fields) => {
+    refuseTaken(form['project'], projects.data);
+    return { quota: quotaOf(form) };
+  };
+  return (
+    <>
+      <Heading title="Projects">
+        <OperationAction id="setProject" label="Add project" kind="primary" title="Add a project"
+          given={given}>
+          <Field label="Name" name="project" hint="e.g. shop" isRequired />
+          <Settings />
+        </OperationAction>
+      </Heading>
+      <Loaded from={projects}>
+        {(all) => (all.length === 0
+          ? <Card><Empty>No project yet. It gives a team its own VMs, within a quota.</Empty></Card>
+          : <div class="grid wide">{all.map((one) =>
+            <ProjectCard key={one.name} project={one} />)}</div>)}
+      </Loaded>
+    </>
+  );
+}

@@ -1,0 +1,112 @@
+/** One operation on many VMs. Each is its own request, with its own authorisation and record. */
+import type { ComponentChildren } from 'preact';
+import { useEffect, useRef, useState } from 'preact/hooks';
+import { failureOf } from '../../api.ts';
+import { countText } from '../../format.ts';
+import { perform, useMay } from '../../operations.ts';
+import { Close, Confirmation, Dialog, useSubmit } from '../../parts/actions.tsx';
+import { Meter } from '../../parts/charts.tsx';
+import { LabelsField, readLabels } from '../../parts/labels.tsx';
+import { Problem, Table } from '../../parts/layout.tsx';
+import { inputOf, OperationFields } from '../../parts/operation-form.tsx';
+import type { Failure, Vm } from '../../resources.ts';
+import { graceQuestion } from './actions.tsx';
+import { TargetField } from './migrate.tsx';
+
+/** A browser has six connections, and the page needs some of them. */
+const atOnceCount = 4;
+const namedCountMax = 12;
+
+interface Kind {
+  readonly id: `${'start' | 'stop' | 'reboot' | 'migrate' | 'backup' | 'label' | 'delete'}Vm`;
+  readonly label: string;
+  readonly fits?: (vm: Vm) => boolean;
+  readonly fields?: ComponentChildren;
+}
+
+const isOn = ({ state }: Vm): boolean => state !== 'stopped';
+const grace = <OperationFields id="stopVm" ask={graceQuestion} />;
+
+const kinds: readonly Kind[] = [
+  { id: 'startVm', label: 'Start', fits: (vm) => !isOn(vm) },
+  { id: 'stopVm', label: 'Stop', fits: isOn, fields: grace },
+  { id: 'rebootVm', label: 'Reboot', fits: isOn, fields: grace },
+  { id: 'migrateVm', label: 'Migrate', fields: <TargetField source={null} /> },
+  { id: 'backupVm', label: 'Back up', fits: ({ repository }) => repository !== undefined },
+  { id: 'labelVm', label: 'Label', fields: <LabelsField /> },
+  { id: 'deleteVm', label: 'Delete',
+    fields: <><p>Their disks are deleted too.</p><Confirmation word="delete" /></> },
+];
+
+type Job = Kind & { readonly names: readonly string[] };
+type End = { readonly vm: string; readonly failure: Failure | null };
+
+function Ends({ ends, count }: { ends: readonly End[]; count: number }) {
+  const failed = ends.filter(({ failure }) => failure);
+  return (
+    <>
+      <Meter label="Progress" value={ends.length} max={count} />
+      <p role="status">
+        {ends.length - failed.length} of {count} done
+        {failed.length > 0 && `, ${failed.length} failed`}.
+        {ends.length < count && ' Keep this window open.'}
+      </p>
+      {failed.length > 0 && <Table rows={failed} columns={{
+        VM: ({ vm }) => vm, Problem: ({ failure }) => `${failure?.message}: ${failure?.detail}`,
+      }} />}
+    </>
+  );
+}
+
+function JobForm({ job: { id, label, fields, names } }: { job: Job }) {
+  const [ends, setEnds] = useState<readonly End[]>();
+  const waiting = useRef([...names]).current;
+  useEffect(() => () => void waiting.splice(0), []);
+  const { isBusy, failure, onSubmit } = useSubmit(async (form) => {
+    const input =
+      { ...inputOf(id, form), ...(id === 'labelVm' && { set: readLabels(form['labels']) }) };
+    setEnds([]);
+    await Promise.all(Array.from({ length: atOnceCount }, async () => {
+      for (let vm = waiting.shift(); vm !== undefined; vm = waiting.shift()) {
+        const end =
+          { vm, failure: await perform(id, { ...input, vm }).then(() => null, failureOf) };
+        setEnds((earlier = []) => [...earlier, end]);
+      }
+    }));
+  });
+  return (
+    <form onSubmit={onSubmit}>
+      <p>
+        {names.slice(0, namedCountMax).join(', ')}
+        {names.length > namedCountMax && ` and ${names.length - namedCountMax} more`}
+      </p>
+      {ends ? <Ends ends={ends} count={names.length} /> : fields}
+      <Problem failure={failure} />
+      <div class="actions">
+        <Close>{isBusy ? 'Skip the rest' : 'Close'}</Close>
+        {!ends && <button class={id === 'deleteVm' ? 'primary danger' : 'primary'}>{label}</button>}
+      </div>
+    </form>
+  );
+}
+
+export function BulkActions({ vms }: { vms: readonly Vm[] }) {
+  const [may, [job, setJob]] = [useMay(), useState<Job>()];
+  return (
+    <>
+      {kinds.map((kind) => {
+        const names = vms.filter((one) => may(kind.id, one.project) && (kind.fits?.(one) ?? true))
+          .map(({ vm }) => vm);
+        return names.length > 0 && (
+          <button aria-haspopup="dialog" onClick={() => setJob({ ...kind, names })}>
+            {kind.label}…
+          </button>
+        );
+      })}
+      {job && (
+        <Dialog title={`${job.label} ${countText(job.names.length, 'VM')}`}
+          onClose={() => setJob(undefined)}><JobForm job={job} /></Dialog>
+      )}
+    </>
+  );
+}
