@@ -1,11 +1,12 @@
 /** The usage of VMs and hosts over time, and e-mail about failures. */
 import { z } from 'zod';
 import * as resources from '../../contracts/api/resources.ts';
+import { usageSeries } from '../../contracts/api/results/usage.ts';
+import { checkInput } from '../../contracts/input/problems.ts';
 import {
   emailAddress, emailRecipients, emailState, smtpCredential, smtpServer, tlsModes,
 } from '../../contracts/monitoring/email.ts';
-import { usageRangeNames, usageSeries } from '../../contracts/monitoring/usage.ts';
-import { checkInput } from '../../contracts/input/problems.ts';
+import { usageRangeNames } from '../../contracts/monitoring/usage.ts';
 import { operation, servedOperation } from '../definition.ts';
 import { field, required, withPublishedDefault } from '../input/field.ts';
 import * as kinds from '../input/kinds.ts';

@@ -1,5 +1,7 @@
-/** The usage of VMs and hosts over time, which each host records for the graphs. */
-import { z } from 'zod';
+/**
+ * The usage of VMs and hosts over time, which each host records for the graphs. A thread of every
+ * runner loads this file, so it imports nothing.
+ */
 
 /** Feature of a runner that records it. */
 export const usageFeature = 'usage-series';
@@ -23,6 +25,7 @@ export function stepsOf(range: UsageRange, nowMs: number): number[] {
   return Array.from({ length: stepCount }, (_, index) => (first + index) * stepMs);
 }
 
+/** Hosts store them by position, so add a new one at the end. */
 export const measures = [
   'cpuPercent', 'memoryUsedBytes', 'memoryBytes', 'readBytesPerSecond', 'writtenBytesPerSecond',
   'receivedBytesPerSecond', 'sentBytesPerSecond', 'storageUsedBytes', 'storageBytes',
@@ -61,28 +64,24 @@ export const vmSubject = (
   { vm, createdAtMs = 0 }: { readonly vm: string; readonly createdAtMs?: number | undefined },
 ): string => `${vm}@${createdAtMs}`;
 
-export const seriesQuery = z.strictObject({
-  kind: z.literal('series'), subject: z.string().max(200), range: z.enum(usageRangeNames),
-});
-export type SeriesQuery = z.infer<typeof seriesQuery>;
+export interface SeriesQuery {
+  readonly kind: 'series';
+  readonly subject: string;
+  readonly range: UsageRange;
+}
 
 export interface StoredStep {
   readonly atMs: number;
   readonly summaries: Summaries;
 }
 
-const measured = z.number().optional();
+export interface UsageStep extends Sample {
+  readonly atMs: number;
+  readonly hosts: readonly string[];
+}
 
-const usageStep = z.object({
-  atMs: z.int().describe('The start of the step'),
-  hosts: z.array(z.string()).describe('The hosts that measured in it; none in a gap'),
-  ...Object.fromEntries(measures.map((name) => [name, measured])) as
-    Record<Measure, typeof measured>,
-}).meta({ id: 'UsageStep' });
-export type UsageStep = z.infer<typeof usageStep>;
-
-export const usageSeries = z.object({
-  stepMs: z.int(), steps: z.array(usageStep),
-  notes: z.array(z.string()).describe('Why a part may be missing'),
-}).meta({ id: 'UsageSeries' });
-export type UsageSeries = z.infer<typeof usageSeries>;
+export interface UsageSeries {
+  readonly stepMs: number;
+  readonly steps: readonly UsageStep[];
+  readonly notes: readonly string[];
+}

@@ -3,7 +3,7 @@ import { z } from 'zod';
 import { historyLimits, type HistoryAnswers } from '../forecast/history.ts';
 import type { DeployedFunction } from '../functions/function.ts';
 import { isVmName } from '../identity.ts';
-import { seriesQuery } from '../monitoring/usage.ts';
+import { usageRangeNames } from '../monitoring/usage.ts';
 import { mib } from '../units.ts';
 import type { VmLogs } from '../vm-lifecycle.ts';
 import type { GuestAddresses, HostResources, StoredImage } from './inventory.ts';
@@ -27,7 +27,9 @@ export const hostRead = z.discriminatedUnion('kind', [
   z.strictObject({
     kind: z.enum(['hours', 'vms']), days: z.int().min(1).max(historyLimits.usageDays),
   }),
-  seriesQuery,
+  z.strictObject({
+    kind: z.literal('series'), subject: z.string().max(200), range: z.enum(usageRangeNames),
+  }),
 ]);
 export type HostRead = z.infer<typeof hostRead>;
 

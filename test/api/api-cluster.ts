@@ -17,6 +17,7 @@ export interface ServerOptions {
   readonly from?: string;
   /** Stands between the server and the ledger. */
   readonly through?: (ledger: LedgerView) => LedgerView;
+  readonly databasePath?: string;
 }
 
 export async function apiCluster() {
@@ -32,7 +33,7 @@ export async function apiCluster() {
   }));
   const clock = { aheadMs: 0 };
 
-  async function start(name: string, { from, through = (real) => real }: ServerOptions = {}) {
+  async function start(name: string, { from, databasePath, through = (real) => real }: ServerOptions = {}) {
     const stateDir = join(ledger.dir, name);
     mkdirSync(stateDir, { recursive: true });
     if (from !== undefined) cpSync(from, stateDir, { recursive: true });
@@ -40,7 +41,7 @@ export async function apiCluster() {
     const warnings: string[] = [];
     const server = await serveApi({
       config: apiConfig.parse({
-        operatorConfigPath: flag, stateDir, listen: '127.0.0.1:0', requestsPerSecond: 10_000,
+        operatorConfigPath: flag, stateDir, databasePath, listen: '127.0.0.1:0', requestsPerSecond: 10_000,
         alerts: { actions: { DiskFailing: 'cordon' }, dryRun: false, actionsPerHour: 1 },
       }),
       backend: { ...backend, ledger: async () => through(await backend.ledger()) },

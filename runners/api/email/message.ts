@@ -61,9 +61,16 @@ function describeKind([kind, records]: [string, AuditRecord[]]): string[] {
 const pageLines = (pageUrl: string | undefined): string[] =>
   (pageUrl === undefined ? [] : [`The cluster's web page is at ${pageUrl}`]);
 
+/** A scheduled migration runs as a child of the schedule's run, and both fail. */
+function withoutRelayed(records: readonly AuditRecord[]): AuditRecord[] {
+  const runs = new Set(records.map(({ action, workflowId }) => `${action} workflow:${workflowId}`));
+  return records.filter(({ action, actor }) => !runs.has(`${action} ${actor}`));
+}
+
 export function failureText(
-  records: readonly AuditRecord[], pageUrl: string | undefined,
+  all: readonly AuditRecord[], pageUrl: string | undefined,
 ): Omit<Message, 'id'> {
+  const records = withoutRelayed(all);
   const byKind = Map.groupBy(records, ({ action }) => kinds.get(action)!);
   const [title, ...others] = new Set(records.map(titleOf));
   return {

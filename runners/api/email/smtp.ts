@@ -19,6 +19,11 @@ interface SmtpError {
   readonly rejectedErrors?: readonly SmtpError[];
 }
 
+function causeOf({ recipient, message, reason = message }: SmtpError): string {
+  if (reason === 'wrong version number') return 'this port does not begin with TLS; try starttls';
+  return recipient === undefined ? reason : `${recipient}: ${reason}`;
+}
+
 async function loginOf({ backend }: Services, { settings, encryptedPassword }: StoredEmail) {
   if (encryptedPassword === undefined || settings.user === undefined) return null;
   const { password } = decryptStored(encryptedPassword, (await backend.config()).payloadKeysPath,
@@ -53,8 +58,7 @@ export async function sendEmail(
   }).then(({ rejectedErrors = [] }) => rejectedErrors,
     (error: SmtpError) => error.rejectedErrors ?? [error]);
   if (errors.length === 0) return;
-  const cause = errors.map(({ recipient, reason, message }) =>
-    `${recipient ? `${recipient}: ` : ''}${reason ?? message}`).join('; ');
+  const cause = errors.map(causeOf).join('; ');
   const isFinal = errors.some(({ responseCode = 0 }) => responseCode >= 500);
   throw new CodedError(isFinal ? 'email/refused' : 'email/unreachable',
     `${server}: ${oneLine(auth ? withoutLogin(cause, auth) : cause).slice(0, 500)}`);

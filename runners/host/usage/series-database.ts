@@ -19,7 +19,7 @@ const selectStep = 'SELECT summaries FROM steps WHERE step_ms = ? AND at_ms = ? 
 /** SQLITE_CORRUPT and SQLITE_NOTADB. */
 const damageCodes = [11, 26];
 
-/** Without the names, which would triple the size. So `measures` may grow only at its end. */
+/** Without the names, which would double the size. */
 const encode = (summaries: Summaries): string => JSON.stringify(
   measures.map((name) => summaries[name]?.map((figure) => Number(figure.toFixed(3)))));
 

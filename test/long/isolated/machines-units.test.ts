@@ -6,6 +6,7 @@ import { runCommand } from '../../../lab/command.ts';
 import { labZone, startNameServer } from '../../../lab/dns/name-server.ts';
 import { FastTier } from '../../../lab/machines/fast-tier.ts';
 import type { Machine } from '../../../lab/machines/machine.ts';
+import { expectGraphsAndEmail } from '../../support/installed-monitoring.ts';
 import { describeWith, missingForLab } from '../../support/lab-needs.ts';
 
 const patiently = { timeout: 240_000, interval: 1_000 };
@@ -65,6 +66,8 @@ describeWith('the units', missingForLab(), () => {
     await h1.run('echo "{name: one, repository: backups, vms: [{name: web}]}" >plan.yaml; novacron drill run plan.yaml');
     await h1.run('novacron restore web --point latest --as copy; novacron vm delete copy --yes');
   });
+
+  it('let a runner record graphs, and the API server send e-mail', () => expectGraphsAndEmail(tier));
 
   it('let the control worker run nsupdate and a hook', async () => {
     const { lab } = tier;

@@ -5,6 +5,7 @@ import type { OutsideClient } from '../../../lab/client/outside-client.ts';
 import { FastTier } from '../../../lab/machines/fast-tier.ts';
 import type { Machine } from '../../../lab/machines/machine.ts';
 import { version } from '../../../lib/installation.ts';
+import { expectGraphsAndEmail } from '../../support/installed-monitoring.ts';
 import { describeInLab } from '../../support/lab-needs.ts';
 import { formReleasedCluster, printed, serviceReleases } from '../../support/released-machines.ts';
 import { asUser, expectNoPortForScope, expectNoPortForUid, reached, uidOf } from '../../support/vm-reach.ts';
@@ -138,6 +139,8 @@ describeInLab('a cluster of release 0.2.0 under systemd', () => {
     expect(tier.vmmsOf(h2, 'web')).toEqual(vmms);
     expect(await h1.novacron('upgrade --plan')).toMatchObject({ steps: [], olderHosts: [] });
   });
+
+  it('has graphs of that VM, and sends e-mail', () => expectGraphsAndEmail(tier));
 
   it('finishes an old workflow after a reboot, and then ends the old worker', async () => {
     await h1.reboot();
