@@ -145,7 +145,8 @@ export async function storeImage(
 export async function removeImage(
   directories: readonly string[], ledger: Pick<Ledger, 'listVms'>, name: string,
 ): Promise<Image> {
-  const image = (await listImagesIn(directories)).find((one) => [one.name, one.path].includes(name));
+  const image = (await listImagesIn(directories))
+    .find((one) => one.name === name || one.path === name);
   if (image === undefined) throw invalid(`there is no image ${name}; see \`novacron image list\``);
   // A failover boots such a VM from the new host's copy.
   const entries = await ledger.listVms({ keys: [fileKey(image.path)] });

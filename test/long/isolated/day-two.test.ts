@@ -105,6 +105,7 @@ describeWith('day two', [...missingForLab(), ...missingPrograms('chromium')], ()
     expect(await submit('Add disk', { Image: image('more.raw').path })).toEqual([]);
     expect(await submit('Add card', { Segment: 'lab' })).toEqual([]);
     await sees(/^eth1$/);
+    await click('link', 'History');
     await sees('nics.eth1');
     await sees('disks.root.sizeBytes');
     await look('vm');
@@ -160,10 +161,10 @@ describeWith('day two', [...missingForLab(), ...missingPrograms('chromium')], ()
     expect(await Promise.all([serial.exited, screen.exited])).toEqual([[0, null], [0, null]]);
   });
 
-  it('protects, snapshots, reverts and clones the VM in the page', async () => {
+  it('snapshots, reverts and clones the VM in the page', async () => {
     const { page, look, sees } = browser;
-    await page.goto(`${api.url}/#/vms/db`);
-    expect(await submit('Protect')).toEqual([]);
+    await lab.ok('protect', 'db', '--to', 'offsite');
+    await page.goto(`${api.url}/#/vms/db/snapshots`);
     expect(await submit('Take snapshot', { Name: 'before' })).toEqual([]);
     await page.getByRole('row', { name: 'before' }).waitFor();
     await look('snapshots');
