@@ -3,7 +3,6 @@ import type { ComponentType } from 'preact';
 import type { Id } from './operations.ts';
 import { AccessPage } from './pages/access.tsx';
 import { ConsolePage, LogsPage, ScreenPage } from './pages/console.tsx';
-import { DrillPage, DrillsPage } from './pages/drills.tsx';
 import { EmailPage } from './pages/email.tsx';
 import { HostPage } from './pages/host.tsx';
 import { HostsPage } from './pages/hosts.tsx';
@@ -11,7 +10,12 @@ import { ImagesPage } from './pages/images.tsx';
 import { MigrationPage, MigrationsPage } from './pages/migrations.tsx';
 import { OverviewPage } from './pages/overview.tsx';
 import { ProjectsPage } from './pages/projects.tsx';
-import { ProtectionPage } from './pages/protection.tsx';
+import { DrillPage, DrillsPage } from './pages/recovery/drills.tsx';
+import { FilesPage } from './pages/recovery/files.tsx';
+import { ProtectionPage } from './pages/recovery/protection.tsx';
+import { RepositoriesPage, RepositoryPage } from './pages/recovery/repositories.tsx';
+import { SchedulePage, SchedulesPage } from './pages/recovery/schedules.tsx';
+import { BackupsPage } from './pages/recovery/vm-backups.tsx';
 import { RolloutPage, RolloutsPage } from './pages/rollouts.tsx';
 import { TasksPage } from './pages/tasks.tsx';
 import { CreatePage } from './pages/vm/create.tsx';
@@ -42,7 +46,12 @@ export const groups: Readonly<Record<string, readonly Section[]>> = {
     { label: 'Tasks', link: 'tasks', List: TasksPage, needs: 'listEvents' },
   ],
   Recovery: [
-    { label: 'Protection', link: 'protection', List: ProtectionPage, needs: 'listProtections' },
+    { label: 'Protection', link: 'protection', List: ProtectionPage, needs: 'listProtections',
+      paths: { protection: BackupsPage, files: FilesPage } },
+    { label: 'Repositories', link: 'repositories', List: RepositoriesPage,
+      needs: 'listRepositories', paths: { repositories: RepositoryPage } },
+    { label: 'Schedules', link: 'schedules', List: SchedulesPage, needs: 'listSchedules',
+      paths: { schedules: SchedulePage } },
     { label: 'Drills', link: 'drills', List: DrillsPage, needs: 'listDrills',
       paths: { drills: DrillPage } },
   ],

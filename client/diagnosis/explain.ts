@@ -74,7 +74,8 @@ function explainFailover(entry: VmEntry, { host, sinceMs }: Silence): Explanatio
 /** A VM on local disks whose host is silent: only a recovery starts it elsewhere. */
 function explainSilence(entry: VmEntry, { host, sinceMs, stranded }: Silence): Explanation {
   const { vm, diskHolder, epoch } = entry;
-  const recovery = stranded === undefined ? null : commandFor(stranded);
+  const recovery = stranded !== undefined ? commandFor(stranded)
+    : entry.protection === undefined ? null : `novacron recover ${vm}`;
   const heard = new Date(sinceMs).toISOString();
   return {
     state: `${vm} belongs to ${host}, epoch ${epochText(epoch)}, which has not been heard from `
@@ -89,7 +90,8 @@ function explainSilence(entry: VmEntry, { host, sinceMs, stranded }: Silence): E
         ? 'its lease has expired: if it was still running, its guard has paused it'
         : 'it has no lease, so it may still be running there',
       `power ${host} on, or start the runner there: systemctl start novacron-runner; `
-        + 'the VM then resumes or restarts automatically',
+        + (entry.desired === 'running' ? 'the VM then resumes or restarts automatically'
+          : 'the VM stays stopped'),
     ],
     // An edge host is expected to be away, and goes on running its VMs.
     nextCommand: (entry.spec.autonomy === 'local' ? null : recovery)
@@ -148,7 +150,8 @@ const explainCeded = ({ vm, owner, ceded, cause }: VmEntry): Explanation => stay
 /** Explains a VM from its ledger entry and its owner's silence, if any. */
 export function explainEntry(entry: VmEntry, silence: Silence | null = null): Explanation {
   if (entry.ceded !== undefined) return explainCeded(entry);
-  if (silence !== null && entry.phase === 'owned' && entry.desired === 'running') {
+  const isAwaited = entry.desired === 'running' || silence?.stranded?.action === 'recover';
+  if (silence !== null && entry.phase === 'owned' && isAwaited) {
     return outlivesItsHost(entry.spec)
       ? explainFailover(entry, silence) : explainSilence(entry, silence);
   }

@@ -147,7 +147,7 @@ export async function why(context: ClientContext, text: string) {
     : await explainVm(context, readVmName(text), silent, stranded);
   const replication = isMigration || found.waitsFor === 'the ledger' ? undefined
     : await replicationOf(context, readVmName(text), await stranded).catch(() => undefined);
-  const isTold = (await stranded)[0]?.desired === 'running';
+  const isTold = (await stranded)[0]?.action === 'recover';
   const whole = replication === undefined || isTold ? found : withReplication(found, replication);
   const explanation = { ...whole, because: [...whole.because, ...silent] };
   return { explanation, replication, isComplete: silent.length === 0 };

@@ -9,6 +9,7 @@ import {
   backupVmType, fencingModes, protectVmType, unprotectVmType, type ProtectionOutcome,
   type ReplicationStatus,
 } from '../../contracts/recovery/protection.ts';
+import { nameKey } from '../../contracts/vm-index/query.ts';
 import { listOperation, longOperation, operation } from '../definition.ts';
 import { readReplication } from '../host-status/replication.ts';
 import { field, onlyGiven, required, withDefault } from '../input/field.ts';
@@ -76,8 +77,9 @@ export const backupVm = longOperation({
 export const listProtections = listOperation({
   route: 'GET /v1/protections', summary: 'List protected VMs with the age of their newest point',
   access: 'read', resource: 'projects', inProjects: true,
-  perform: async ({ backend }) => readReplication(
-    backend, await (await backend.ledger()).listVms({ keys: ['protected'], form: 'summary' })),
+  input: { vm: kinds.vmName() },
+  perform: async ({ backend }, { vm }) => readReplication(backend, await (await backend.ledger())
+    .listVms({ keys: [vm === undefined ? 'protected' : nameKey(vm)], form: 'summary' })),
   item: resources.protection, key: ({ vm }) => vm,
 });
 

@@ -14,7 +14,7 @@ export const pointFolder = z.object({
   capturedAtMs: z.number(),
   listing: z.object({
     volumes: z.array(z.object({ name: text, type: text, state: text })),
-    volume: text.nullable().describe('Null if one has to be chosen'), path: text,
+    volume: text.nullable().describe('Null if one has to be chosen'), folder: text,
     entries: z.array(z.object({
       name: text, type: text, sizeBytes: z.number(), modifiedAtMs: z.number(),
       target: text.nullable(),

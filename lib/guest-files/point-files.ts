@@ -26,6 +26,8 @@ export interface FileListing {
   /** The volume at `/`. Null if one has to be chosen; there are no entries then. */
   readonly volume: string | null;
   readonly path: string;
+  /** The folder of the entries. It differs from `path` if that is a file. */
+  readonly folder: string;
   readonly entries: readonly GuestFile[];
   /** Also counts those beyond the limit. */
   readonly entryCount: number;
@@ -63,11 +65,13 @@ export async function listFolder(
   const volumes = found.map(({ device: _, ...volume }) => volume);
   if (tree === null) {
     if (query.path !== '/') throw noVolume(undecided, found);
-    return { volumes, volume: null, path: '/', entries: [], entryCount: 0, warnings: [] };
+    return {
+      volumes, volume: null, path: '/', folder: '/', entries: [], entryCount: 0, warnings: [] };
   }
   const onCount = (entryCount: number): void => query.onProgress({ step: 'listing', entryCount });
   const path = await resolvePath(fish, tree, found, query.path);
-  const { names, count } = (await describeFile(fish, path)).type === 'folder'
+  const isFolder = (await describeFile(fish, path)).type === 'folder';
+  const { names, count } = isFolder
     ? await listNames(fish, path, query.countMax, onCount) : { names: [''], count: 1 };
   const entries: GuestFile[] = [];
   for (const name of names) {
@@ -76,7 +80,7 @@ export async function listFolder(
   const gaps = gapsWithin(tree, path).map(([place, reason]) => `${textOf(place)}: ${reason}`);
   return {
     volumes, volume: tree.root.name, path: textOf(path), entries, entryCount: count,
-    warnings: [...tree.warnings, ...gaps],
+    folder: textOf(isFolder ? path : posix.dirname(path)), warnings: [...tree.warnings, ...gaps],
   };
 }
 

@@ -48,6 +48,7 @@ it('recovers a VM by its name, with no more consent than was given, unless a fil
     [{ fence: null, acceptLoss: false, hostDestroyed: false, plan: { repository: 'offsite', vms: [{ name: 'web' }] } }]);
   writeFileSync(join(folder, 'db'), '{name: shop, repository: vault, vms: [{name: other}]}');
   expect((await run('recover db')).inputs).toMatchObject([{ plan: { name: 'shop' } }]);
+  expect((await run('recover db,')).inputs).toMatchObject([{ plan: { name: 'db' } }]);
 });
 
 it('refuses what it cannot mean', async () => {
@@ -80,6 +81,7 @@ it('offers the recovery with the age of the newest point, also while the store i
     expect(text, line).toMatch(/1 min 30 s old[^]*novacron recover web --fence/);
     expect(text, line).not.toContain('unknown');
   }
+  expect((await run('vm show web')).text).not.toContain('no other host');
   rmSync(directory, { recursive: true });
   expect((await run('why web')).text).toMatch(/could not be read[^]*novacron recover web/);
 });

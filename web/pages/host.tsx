@@ -12,6 +12,7 @@ import { OperationAction } from '../parts/operation-form.tsx';
 import { UsageGraphs } from '../parts/usage-graphs.tsx';
 import type { Host, Vm } from '../resources.ts';
 import { HostResources } from './host-resources.tsx';
+import { Stranded } from './recovery/stranded.tsx';
 import { useVms, VmList } from './vm/list.tsx';
 import { acceptLoss } from './vm/migrate.tsx';
 
@@ -79,6 +80,7 @@ export function HostPage({ id: place }: { id: string }) {
       <Heading title={`Host ${id}`} state={host.data && hostState(host.data)}>
         {host.data && <HostActions of={host.data} />}
       </Heading>
+      <Stranded host={id} />
       <Loaded from={host}>
         {({ facts, silentForMs, labels }) => (
           <>

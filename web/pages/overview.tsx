@@ -5,9 +5,10 @@ import { useRead, type Answer } from '../operations.ts';
 import { Meter } from '../parts/charts.tsx';
 import { Badge, Card, Empty, Facts, Heading, Loaded, Problem, toneOf } from '../parts/layout.tsx';
 import type { Host, Site, Vm } from '../resources.ts';
-import { planOf } from './drills.tsx';
 import { assignedBytes, hostState } from './host.tsx';
 import { MigrationProgress } from './migrations.tsx';
+import { planOf } from './recovery/drills.tsx';
+import { Stranded } from './recovery/stranded.tsx';
 import { CreateLink, useVms } from './vm/list.tsx';
 
 const shownCountMax = 24;
@@ -92,6 +93,7 @@ export function OverviewPage() {
     <>
       <Heading title="Overview"><CreateLink /></Heading>
       <Problem failure={hosts.failure ? null : vms.failure ?? sites.failure} />
+      <Stranded />
       {concerns.length > 0 && (
         <Card title="Needs attention">
           {concerns.slice(0, shownCountMax).map(({ state, text, link }) =>

@@ -6,11 +6,15 @@ import { Card, Heading, Loaded, Tabs, withCode } from '../parts/layout.tsx';
 import { Project } from '../parts/operation-form.tsx';
 import { UsageGraphs } from '../parts/usage-graphs.tsx';
 import { MigrationTable } from './migrations.tsx';
-import { ProtectionProblem, ProtectionState, useProtection } from './vm-protection.tsx';
+import { ProtectionProblem, ProtectionState, useProtection } from './recovery/protection-state.tsx';
+import { Stranded } from './recovery/stranded.tsx';
+import { VmBackups } from './recovery/vm-backups.tsx';
 import { MainActions } from './vm/actions.tsx';
 import { Edits, Hardware } from './vm/hardware.tsx';
 import { Snapshots } from './vm/snapshots.tsx';
 import { Summary } from './vm/summary.tsx';
+
+const explainedStates = ['running', 'stopped', 'migrating', 'in-cloud', 'host-silent'];
 
 const Why = ({ vm }: { vm: string }) => (
   <Card title="Why it is not running">
@@ -36,6 +40,7 @@ export function VmPage({ id: path }: { id: string }) {
       <Heading title={id} state={read.data?.state}>
         {read.data && read.data.state !== 'host-silent' && <MainActions vm={read.data} />}
       </Heading>
+      <Stranded vm={id} />
       <Loaded from={read}>
         {(vm) => (
           <>
@@ -43,10 +48,11 @@ export function VmPage({ id: path }: { id: string }) {
             <HostProblems hosts={hosts} first={vm.host} />
             <Summary vm={vm} protection={vm.repository
               ? <ProtectionState repository={vm.repository} of={protection} /> : 'None'} />
-            {!/^(running|stopped|migrating|in-cloud|host-silent)$/.test(vm.state) && <Why vm={id} />}
+            {!explainedStates.includes(vm.state) && <Why vm={id} />}
             <Tabs base={url`#/vms/${id}`} chosen={tab} of={{
               Hardware: <Hardware spec={vm.spec} />,
               Graphs: <UsageGraphs of={{ vm: id }} />,
+              Backups: <VmBackups vm={vm} />,
               Snapshots: vm.repository && <Snapshots vm={id} />,
               History:
                 <><Card title="Migrations"><MigrationTable vm={id} /></Card><Edits vm={id} /></>,

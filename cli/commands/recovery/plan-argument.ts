@@ -23,7 +23,7 @@ export function takingVms<One extends Definition>(definition: One, planner: Defi
 export function readPlanArgument(
   { world }: Context, text: string, vmFlags: object,
 ): { readonly file: string } | { readonly vms: string[] } {
-  const [file, vms] = [resolve(world.workingDirectory, text), listOf(text)];
+  const [file, vms] = [resolve(world.workingDirectory, text), listOf(text).filter(Boolean)];
   // A long list of VMs is too long for the name of a file, which `stat` would refuse.
   const isFile = (): boolean =>
     text.length < 256 && statSync(file, { throwIfNoEntry: false })?.isDirectory() === false;

@@ -19,7 +19,7 @@ async function addressLine(context: Context, { from }: Input): Promise<string> {
   const all = await readRepositories(context).catch(() => []);
   const canRecover = all.some(({ name, asOfMs }) => name === from && asOfMs === undefined);
   return `  it has new MAC addresses; ${canRecover
-    ? 'to get the old ones, delete it and run `novacron recover` with a plan that lists it'
+    ? 'to get the old ones, delete it and run `novacron recover VM`'
     : 'nothing has fenced the original, so make sure that it is off'}`;
 }
 

@@ -6,6 +6,7 @@ import {
   cloneVm, deleteSnapshot, listSnapshots, restoreVm, revertSnapshot,
 } from '../../../client/operations/restores.ts';
 import { protectedVms } from '../../../contracts/recovery/protection.ts';
+import { nameKey } from '../../../contracts/vm-index/query.ts';
 import { guard, type Handler } from '../defined.ts';
 import { isMember, needsClusterRole, refuseReservedName } from '../member-limits.ts';
 import type { Operation } from '../operation.ts';
@@ -20,8 +21,9 @@ export const recoveryOperations: readonly Operation[] =
   [...fileOperations, addRepositoryOperation, getPointTimeline];
 
 export const recoveryHandlers: readonly Handler[] = [
-  guard(listProtections, async (call) => {
-    const entries = await (await call.backend.ledger()).listVms({ keys: ['protected'] });
+  guard(listProtections, async (call, only) => {
+    const entries = await (await call.backend.ledger())
+      .listVms({ keys: [only.vm === undefined ? 'protected' : nameKey(only.vm)] });
     // A VM that was just protected or migrated shows at once.
     const rows = await call.services.shared(`replication ${JSON.stringify(protectedVms(entries))}`,
       () => readReplication(call.backend, entries));

@@ -9,9 +9,7 @@ const stepCount = 60;
 const spanMsMin = stepCount * 1_000;
 
 /** Without a span, it reaches back to the oldest point. */
-export function timelineOf(
-  timesMs: readonly number[], nowMs: number, spanMs?: number,
-): PointTimeline {
+function timelineOf(timesMs: readonly number[], nowMs: number, spanMs?: number): PointTimeline {
   // The store's clock may be ahead.
   const untilMs = timesMs.reduce((a, b) => Math.max(a, b), nowMs) + 1;
   const oldestAtMs = timesMs.reduce((a, b) => Math.min(a, b), untilMs);

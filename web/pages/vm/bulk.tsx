@@ -10,6 +10,7 @@ import { LabelsField, readLabels } from '../../parts/labels.tsx';
 import { Problem, Table } from '../../parts/layout.tsx';
 import { inputOf, OperationFields } from '../../parts/operation-form.tsx';
 import type { Failure, Vm } from '../../resources.ts';
+import { ProtectFields } from '../recovery/vm-backups.tsx';
 import { graceQuestion } from './actions.tsx';
 import { TargetField } from './migrate.tsx';
 
@@ -18,7 +19,8 @@ const atOnceCount = 4;
 const namedCountMax = 12;
 
 interface Kind {
-  readonly id: `${'start' | 'stop' | 'reboot' | 'migrate' | 'backup' | 'label' | 'delete'}Vm`;
+  readonly id: `${'start' | 'stop' | 'reboot' | 'migrate' | 'backup' | 'label' | 'delete'}Vm`
+    | 'protectVm';
   readonly label: string;
   readonly fits?: (vm: Vm) => boolean;
   readonly fields?: ComponentChildren;
@@ -32,6 +34,7 @@ const kinds: readonly Kind[] = [
   { id: 'stopVm', label: 'Stop', fits: isOn, fields: grace },
   { id: 'rebootVm', label: 'Reboot', fits: isOn, fields: grace },
   { id: 'migrateVm', label: 'Migrate', fields: <TargetField source={null} /> },
+  { id: 'protectVm', label: 'Protect', fits: (vm) => !vm.repository, fields: <ProtectFields /> },
   { id: 'backupVm', label: 'Back up', fits: ({ repository }) => repository !== undefined },
   { id: 'labelVm', label: 'Label', fields: <LabelsField /> },
   { id: 'deleteVm', label: 'Delete',

@@ -1,53 +1,22 @@
-/** Drills: starting one from a recovery plan, following it, and its report. */
-import { useEffect, useMemo, useState } from 'preact/hooks';
-import type { DrillStep, SignedDrillReport, SiteDrill } from '../../contracts/recovery/drill.ts';
-import type { RecoveryPlan } from '../../contracts/recovery/plan.ts';
-import { endedMs, post, slowMs, url, useResource, useRights } from '../api.ts';
-import { spanText, timeText } from '../format.ts';
-import { Action, FormAction, goTo, type Fields } from '../parts/actions.tsx';
-import { Timeline } from '../parts/charts.tsx';
+/** Drills: their list, the progress of one, and its report. */
+import { useEffect, useMemo } from 'preact/hooks';
+import type { DrillStep, SignedDrillReport, SiteDrill } from '../../../contracts/recovery/drill.ts';
+import type { RecoveryPlan } from '../../../contracts/recovery/plan.ts';
+import { endedMs, slowMs, url } from '../../api.ts';
+import { spanText, timeText } from '../../format.ts';
+import { useRead, type Item } from '../../operations.ts';
+import { Timeline } from '../../parts/charts.tsx';
 import {
   Badge, Card, Empty, Facts, Heading, Loaded, Problem, Table, TemporalLink, VmLink,
-} from '../parts/layout.tsx';
-import type { Drill, Vm } from '../resources.ts';
+} from '../../parts/layout.tsx';
+import { OperationAction } from '../../parts/operation-form.tsx';
+import { DrillAction, PlanDrillAction, showDrill } from './start-drill.tsx';
+
+type Drill = Item<'listDrills'>;
 
 export const planOf = (id: string): string => /^drill\/([^/]+)/.exec(id)?.[1] ?? id;
 
 const stateOf = ({ state }: Drill): string => (state === 'running' ? 'in-progress' : state);
-
-const start = async (plan: unknown): Promise<void> =>
-  goTo(url`#/drills/${(await post('drills', { plan })).workflowId}`);
-
-/** A plan for the VMs of the first repository. Its names are quoted, since `null` is one too. */
-function suggestedPlan(vms: readonly Vm[]): string {
-  const repository = vms.find((one) => one.repository)?.repository;
-  return repository === undefined ? '' : [
-    'name: all-vms', `repository: "${repository}"`, 'vms:',
-    ...vms.filter((one) => one.repository === repository).slice(0, 100).flatMap(({ vm }) =>
-      [`  - name: "${vm}"`, '    checks: []  # e.g. [{tcp: 22}, {console: "login:"}]']),
-  ].join('\n');
-}
-
-function PlanFields() {
-  const [edited, setEdited] = useState<string>();
-  const vms = useResource<Vm[]>('vms', endedMs).data ?? [];
-  return (
-    <>
-      <p>Boots and checks copies in an isolated network. The VMs themselves keep running.</p>
-      <label>
-        Recovery plan (YAML or JSON)
-        <textarea name="plan" rows={10} required spellcheck={false}
-          value={edited ?? suggestedPlan(vms)}
-          onInput={({ currentTarget }) => setEdited(currentTarget.value)} />
-      </label>
-      <label>
-        Or load a plan file
-        <input type="file" accept=".yaml,.yml,.json"
-          onChange={({ currentTarget }) => void currentTarget.files?.[0]?.text().then(setEdited)} />
-      </label>
-    </>
-  );
-}
 
 const worst = ({ signed }: Drill, key: 'achievedRpoMs' | 'achievedRtoMs'): string => {
   const values = signed?.report.sites.map((site) => site[key]) ?? [null];
@@ -55,21 +24,14 @@ const worst = ({ signed }: Drill, key: 'achievedRpoMs' | 'achievedRtoMs'): strin
 };
 
 export function DrillsPage() {
-  const run = async ({ plan = '' }: Fields) => start((await import('yaml')).parse(plan));
   return (
     <>
-      <Heading title="Drills">
-        {useRights().operates && (
-          <FormAction label="Run drill" kind="primary" title="Run a drill" run={run}>
-            <PlanFields />
-          </FormAction>
-        )}
-      </Heading>
+      <Heading title="Drills"><PlanDrillAction /><DrillAction /></Heading>
       <Card>
-        <Loaded from={useResource<Drill[]>('drills?limit=20', slowMs)}>
+        <Loaded from={useRead('listDrills', { limit: 20 }, slowMs)}>
           {(drills) => (
             <Table rows={drills} columns={{
-              Plan: ({ id }) => <a href={url`#/drills/${id}`}>{planOf(id)}</a>,
+              Drill: ({ id }) => <a href={url`#/drills/${id}`}>{planOf(id)}</a>,
               State: (drill) => <Badge state={stateOf(drill)} />,
               Started: ({ startedAtMs }) => timeText(startedAtMs),
               RPO: (drill) => worst(drill, 'achievedRpoMs'),
@@ -112,7 +74,7 @@ function SiteReport({ site, plan }: { site: SiteDrill; plan: RecoveryPlan }) {
           RTO: ({ achievedRtoMs }) => spanText(achievedRtoMs),
           Blocks: ({ verified }) => (verified ? 'Verified' : 'Not verified'),
           Checks: ({ checks, failure }) => (checks.length === 0
-            ? failure?.detail ?? 'None: only the start was tested'
+            ? failure?.detail ?? 'None, so nothing shows that the guest has booted'
             : checks.map(({ check, passed, detail }) =>
               <div>{passed ? `✓ ${check}` : `✗ ${check}: ${detail}`}</div>)),
         }} />
@@ -133,16 +95,15 @@ function Download({ signed }: { signed: SignedDrillReport }) {
 }
 
 export function DrillPage({ id }: { id: string }) {
-  const path = url`drills/${id}`;
-  const drill = useResource<Drill>(path, (one) => (one?.signed ? endedMs : 1_000));
-  const { operates } = useRights();
+  const drill = useRead('getDrill', { drill: id }, (one) => (one?.signed ? endedMs : 1_000));
   const signed = drill.data?.signed;
   return (
     <>
       <Heading title={`Drill: ${planOf(id)}`} state={drill.data && stateOf(drill.data)}>
-        {operates && drill.data?.state === 'running'
-          && <Action label="Cancel drill" kind="danger" run={() => post(`${path}/cancel`)} />}
-        {operates && signed && <Action label="Run again" run={() => start(signed.report.plan)} />}
+        <OperationAction id="cancelDrill" label="Cancel drill" kind="danger" given={{ drill: id }}
+          isOffered={drill.data?.state === 'running'} />
+        {signed && <OperationAction id="runDrill" label="Run again" onStart={showDrill}
+          given={{ plan: signed.report.plan }} />}
         {signed && <Download signed={signed} />}
         <TemporalLink to={drill.data?.workflowUrl} />
       </Heading>

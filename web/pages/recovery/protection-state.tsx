@@ -1,13 +1,12 @@
 /** The state of one VM's protection, on that VM's page. */
-import { useResource } from '../api.ts';
-import { spanText } from '../format.ts';
-import { Badge, Problem } from '../parts/layout.tsx';
-import type { Protection, Vm } from '../resources.ts';
+import { spanText } from '../../format.ts';
+import { useRead } from '../../operations.ts';
+import { Badge, Problem } from '../../parts/layout.tsx';
+import type { Protection, Vm } from '../../resources.ts';
 
 /** Undefined while it loads, and for a VM that is not protected. */
 export const useProtection = (vm: Vm | undefined): Protection | undefined =>
-  useResource<Protection[]>(vm?.repository ? 'protections' : null, 5_000).data
-    ?.find((one) => one.vm === vm?.vm);
+  useRead('listProtections', vm?.repository ? { vm: vm.vm } : null, 5_000).data?.[0];
 
 export const ProtectionBadge = ({ of: { missed, recoveryRisk, state } }: { of: Protection }) =>
   <Badge state={missed ? 'missed' : recoveryRisk ? 'at-risk' : state} />;
@@ -16,7 +15,7 @@ export const ProtectionState = (
   { repository, of }: { repository: string; of: Protection | undefined },
 ) => (
   <>
-    <a href="#/protection">{repository}</a>{' '}
+    <a href={of ? `#/vms/${of.vm}/backups` : '#/protection'}>{repository}</a>{' '}
     {of && <ProtectionBadge of={of} />}
   </>
 );
