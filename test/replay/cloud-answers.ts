@@ -6,7 +6,9 @@ export const [cloud, repository] = ['aws:eu-west-1', 'offsite'];
 
 export const planOf = (vms: readonly string[]) => ({
   name: 'shop', repository, clouds: [cloud],
-  vms: vms.map((name) => ({ name, order: 1, timeout: 60_000, checks: [{ console: 'login:' }] })),
+  vms: vms.map((name) => ({
+    name, order: 1, timeout: 60_000, checks: [{ console: 'login:' }], ...(name === 'unprepared' && { guest: 'prepare' }),
+  })),
 });
 
 /** The VM that an activity's input is about, if it names one. */
@@ -19,11 +21,21 @@ const pointOf = (vm: string) => ({
   spec: spec({ name: vmName(vm), boot: { kind: 'disk', firmware: 'bios', cloudInitUserData: null } }),
 });
 
+const drivers = ['nvme', 'ena'];
+const guest = {
+  kernel: '6.1', drivers, bootDrivers: drivers, devicePaths: [], hasSerialConsole: true,
+  hasFallbackLoader: true, hasDhcp: true, keepsIdentity: true, hasHealthUnit: false,
+};
+
 /** Another recovery launches the VM `overtaken` as soon as it is recorded. */
 export function cloudAnswers(): Record<string, (input: any) => unknown> {
   const entries = new Map<string, object>();
   return {
-    ...Object.fromEntries(['isolateNetwork', 'connectInstance', 'sweepRun', 'releasePoints'].map((name) => [name, () => null])),
+    ...Object.fromEntries(['isolateNetwork', 'connectInstance', 'sweepRun', 'releasePoints', 'recordRun', 'forgetRun']
+      .map((name) => [name, () => null])),
+    checkAccount: () => ({ findings: [], prices: null }),
+    inspectCopy: () => guest,
+    prepareCopy: ({ point }) => ({ guest, point: { ...point, branch: 'prepared' } }),
     findNewest: ({ vm }) => pointOf(vm),
     surveyRecovery: ({ vm }) => ({
       vm, point: pointOf(vm), protection: policyOf(vm), pointAgeMs: 0, isNewest: true, writer: null,

@@ -33,6 +33,8 @@ const scenes = {
   'cloud-drill-parallel-failed': { ...drill('a', 'b', 'refused'), order: -1 },
   'cloud-recovery-parallel': { ...recovery('a', 'b', 'c', 'overtaken'), order: 1 },
   'cloud-recovery-parallel-failed': { ...recovery('a', 'b', 'c', 'refused'), order: -1 },
+  // This one needs the bundle of a later release, which inspects guests.
+  'cloud-drill-inspected': { ...drill('a', 'b', 'unprepared'), order: 1 },
 };
 
 let answers = cloudAnswers();
