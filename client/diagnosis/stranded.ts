@@ -7,8 +7,8 @@ import type { ReplicationStatus } from '../../contracts/recovery/protection.ts';
 import { outlivesItsHost } from '../../contracts/runner.ts';
 import { formatMillis } from '../../contracts/units.ts';
 import { hostKey, nameKey } from '../../contracts/vm-index/query.ts';
-import type { Cluster } from '../../lib/repository/registry.ts';
 import { readNewestPoints, type NewestPoint } from '../recovery/plans/newest-points.ts';
+import type { Cluster } from '../recovery/repositories.ts';
 
 export interface StrandedVm {
   readonly vm: string;

@@ -1,9 +1,9 @@
 /** The repositories that the cluster knows. */
 import { rethrowOutdatedLedger } from '../../contracts/outdated-ledger.ts';
+import type { Ledger } from '../../contracts/ownership.ts';
 import type { RepositoryEntry } from '../../contracts/recovery/repository.ts';
 import { hasStoreSettings } from '../../contracts/recovery/store-settings.ts';
 import { findRepository, repositoryOf, withKeyShares } from '../../lib/repository/registry.ts';
-import type { Cluster } from '../../lib/repository/registry.ts';
 import type { Repository } from '../../lib/repository/repository.ts';
 import type { ClientContext } from '../context.ts';
 import { proposeOne } from '../ledger/propose-one.ts';
@@ -31,6 +31,12 @@ export async function recordRepository(
   await proposeOne(context, {
     kind: 'add-repository', repository, ...hasSettings && { replacesSettings: true },
   }).catch(rethrowOutdatedLedger(feature));
+}
+
+/** What it takes to find the points of VMs. */
+export interface Cluster {
+  readonly ledger: Pick<Ledger, 'listHosts' | 'listVms' | 'listRepositories'>;
+  readonly payloadKeysPath: string | null;
 }
 
 export const clusterOf = async ({ backend }: ClientContext): Promise<Cluster> =>

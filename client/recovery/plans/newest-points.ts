@@ -4,10 +4,11 @@ import { failureReport, type FailureReport } from '../../../contracts/failures.t
 import type { Point } from '../../../contracts/recovery/repository.ts';
 import { eachVm } from '../../../lib/repository/each-vm.ts';
 import { findPoint, recoveryPointOf } from '../../../lib/repository/find-point.ts';
-import { openRepository, type Cluster } from '../../../lib/repository/registry.ts';
+import { openRepository } from '../../../lib/repository/registry.ts';
 import type { Repository } from '../../../lib/repository/repository.ts';
 import type { KnownVm } from '../../../lib/repository/vm-history.ts';
 import { failureOfError } from '../../failure-of-error.ts';
+import type { Cluster } from '../repositories.ts';
 
 export type NewestPoint = { readonly point: Point; readonly failure?: undefined }
   | { readonly point?: undefined; readonly failure: FailureReport };
