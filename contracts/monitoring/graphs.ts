@@ -35,7 +35,7 @@ export const graphs: Readonly<Record<'vm' | 'host', readonly Graph[]>> = {
     { title: 'Storage', unit: 'size',
       lines: [['used', 'storageUsedBytes'], ['total', 'storageBytes']] },
     { title: 'RPO', unit: 'time', lines: [['worst lag', 'lagMs']] },
-    { title: 'VMs', unit: 'count', lines: [['that miss their RPO', 'rpoMissedCount']] },
+    { title: 'Missed RPOs', unit: 'count', lines: [['count', 'rpoMissedCount']] },
   ],
 };
 

@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Registry } from 'prom-client';
 import { z } from 'zod';
 import type { VmName } from '../../contracts/identity.ts';
+import type { VmSpec } from '../../contracts/runner.ts';
 import { diskDevice } from '../hypervisor/hardware/devices.ts';
 import type { Hypervisor } from '../hypervisor/hypervisor.ts';
 import { registerCollected, type Sample } from './collected.ts';
@@ -34,7 +35,7 @@ export function cpuSecondsOf(procStat: string): number {
 
 /** Bytes by tap in /proc/net/dev, from the guest's side: a tap receives what its guest sends. */
 export const tapBytesOf = (netDev: string) => new Map(netDev.split('\n').slice(2).map((line) => {
-  const [name, ...counts] = line.trim().split(/[:\s]+/);
+  const [name = '', ...counts] = line.trim().split(/[:\s]+/);
   return [name, { transmit: Number(counts[0]), receive: Number(counts[8]) }];
 }));
 
@@ -48,7 +49,19 @@ async function readBlockStats({ hypervisor, isMoving }: Guests, vm: VmName) {
 
 export const readTaps = async () => tapBytesOf(await readFile('/proc/net/dev', 'utf8'));
 
-export async function readGuest(guests: Guests, vm: VmName, taps: ReturnType<typeof tapBytesOf>) {
+export interface Guest {
+  readonly vm: VmName;
+  readonly pid: number | null;
+  readonly spec: Pick<VmSpec, 'vcpuCount' | 'memoryBytes'>;
+  readonly cpuSeconds: number;
+  readonly residentBytes: number;
+  readonly disks: readonly ({ disk: string } & z.infer<typeof blockStats>[number]['stats'])[];
+  readonly nics: readonly { nic: string; transmit: number; receive: number }[];
+}
+
+export async function readGuest(
+  guests: Guests, vm: VmName, taps: ReturnType<typeof tapBytesOf>,
+): Promise<Guest> {
   const { hypervisor } = guests;
   const [spec, { memoryPath }, pid, blocks] = await Promise.all([
     hypervisor.spec(vm), hypervisor.identity(vm), hypervisor.vmmPid(vm), readBlockStats(guests, vm),
@@ -65,7 +78,6 @@ export async function readGuest(guests: Guests, vm: VmName, taps: ReturnType<typ
     }),
   };
 }
-export type Guest = Awaited<ReturnType<typeof readGuest>>;
 
 export function registerGuestMetrics(registry: Registry, guests: Guests): void {
   const read = async (): Promise<Guest[]> => {

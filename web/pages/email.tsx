@@ -17,7 +17,7 @@ function SetEmail({ settings }: { settings: EmailSettings | undefined }) {
       title="E-mail settings" given={given}>
       <OperationFields id="setEmail" ask={{
         server: { label: 'SMTP server', value: server },
-        tls: { label: 'TLS', value: tls, blank: 'By the port: implicit on 465, else starttls' },
+        tls: { label: 'TLS', value: tls, blank: 'Choose by the port' },
         from: { label: 'From', value: from },
         to: { label: 'To', value: to?.join(', '), help: 'up to 10 addresses, divided by commas' },
         user: { label: 'User', value: user },

@@ -43,7 +43,7 @@ export function plot(
     cursor: { y: false, drag: { x: false }, sync: { key: 'usage' } },
     scales: { y: { range: (_, _min, max) => [0, 1.05 * Math.max(max, topMin)] } },
     axes: [
-      { ...axis, size: 26, space: 64, values: (_, ticks) => ticks.map(tickText) },
+      { ...axis, size: 28, gap: 9, space: 64, values: (_, ticks) => ticks.map(tickText) },
       { ...axis, size: 78, space: 24, incrs, values: (_, ticks) => ticks.map(unitTexts[unit]) },
     ],
     series: [{}, ...values.map((line, index): uPlot.Series => {

@@ -1,9 +1,10 @@
 /** Graphs and e-mail in the page and the CLI, with a real guest and a real SMTP server. */
 import { mkdirSync, readFileSync } from 'node:fs';
+import { totalmem } from 'node:os';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { hostSubject, stepsOf, summariesOf, type UsageStep } from '../../../../contracts/monitoring/usage.ts';
-import { gib, mib } from '../../../../contracts/units.ts';
+import { mib } from '../../../../contracts/units.ts';
 import { hostStateDirectory } from '../../../../lab/compose.ts';
 import type { Lab } from '../../../../lab/lab.ts';
 import { SeriesStore } from '../../../../runners/host/usage/series-store.ts';
@@ -19,11 +20,11 @@ async function prepare(lab: Lab): Promise<void> {
   const folder = join(hostStateDirectory(lab, lab.host(1)), 'history');
   mkdirSync(folder, { recursive: true });
   const store = new SeriesStore(join(folder, 'graphs.sqlite'));
-  for (const [at, atMs] of stepsOf('week', Date.now()).slice(0, -3).entries()) {
+  for (const [at, atMs] of stepsOf('week', Date.now()).slice(0, -1).entries()) {
     if (at > 150 && at < 190) continue;
     const load = 1.3 + Math.sin(at * Math.PI / 24) + (at * at % 7) / 20;
     await store.add(new Map([[hostSubject, summariesOf({
-      cpuPercent: 25 * load, memoryUsedBytes: (3 + load) * gib, memoryBytes: 8 * gib, readBytesPerSecond: 9 * mib * load,
+      cpuPercent: 25 * load, memoryUsedBytes: (2 + load) * totalmem() / 8, memoryBytes: totalmem(), readBytesPerSecond: 9 * mib * load,
       writtenBytesPerSecond: 3 * mib * load, receivedBytesPerSecond: mib * load, sentBytesPerSecond: 4 * mib * load,
       lagMs: at === 190 ? 95_000 : 3_000 * load, rpoMissedCount: at === 190 ? 3 : 0,
     })]]), atMs);
@@ -32,8 +33,8 @@ async function prepare(lab: Lab): Promise<void> {
 }
 
 describePage('monitoring', { raise: () => RestoreStage.raise(2, { prepare }) }, (web) => {
-  const measured = async (send = web.send): Promise<UsageStep[]> =>
-    (await send('GET /v1/vms/db/usage')).body.steps.filter(({ hosts }: UsageStep) => hosts.length > 0);
+  const measured = async (): Promise<UsageStep[]> =>
+    (await web.send('GET /v1/vms/db/usage')).body.steps.filter(({ hosts }: UsageStep) => hosts.length > 0);
   const graph = (name: string) => web.control('figure', name);
   const printed = async (...words: string[]): Promise<string> => {
     const text = await web.lab.ok(...words);
@@ -62,8 +63,8 @@ describePage('monitoring', { raise: () => RestoreStage.raise(2, { prepare }) }, 
   it('follows a VM to another host', async () => {
     const guest = await web.lab.protectedGuest('db', 151);
     await guest.begin();
-    const busyOn = (host: string) => expect.toSatisfy((step: Required<UsageStep>) => step.hosts.includes(host) && step.memoryBytes === 128 * mib
-      && [step.cpuPercent, step.memoryUsedBytes, step.writtenBytesPerSecond, step.receivedBytesPerSecond, step.lagMs].every((value) => value > 0));
+    const busyOn = (host: string) => expect.toSatisfy((step: UsageStep) => step.hosts.includes(host) && step.memoryBytes === 128 * mib
+      && [step.cpuPercent, step.memoryUsedBytes, step.writtenBytesPerSecond, step.receivedBytesPerSecond, step.lagMs].every((value = 0) => value > 0));
     await expect.poll(measured, patiently).toContainEqual(busyOn('h1'));
     await web.lab.ok('migrate', 'db', '--to', 'h2', '--watch');
     await expect.poll(measured, patiently).toEqual(expect.arrayContaining([busyOn('h1'), busyOn('h2')]));
@@ -76,19 +77,23 @@ describePage('monitoring', { raise: () => RestoreStage.raise(2, { prepare }) }, 
   });
 
   it('follows no deleted namesake into a project, whose members see only their own graphs', async () => {
+    expect(await measured()).not.toEqual([]);
     await web.lab.ok('vm', 'delete', 'db', '--yes');
     await web.send('PUT /v1/projects/shop', {});
     await web.send('POST /v1/vms', { spec: { ...web.lab.stage.spec({ name: 'db', octet: 151 }), nics: [], project: 'shop' }, host: 'h2', start: false });
-    const member = sender(web.api.url, await web.newToken('viewer', 'shop'));
+    const token = await web.newToken('viewer', 'shop');
+    const member = sender(web.api.url, token);
     await expect.poll(async () => (await member('GET /v1/vms/db/usage')).status, patiently).toBe(200);
-    expect(await measured(member)).toEqual([]);
+    expect(await measured()).toEqual([]);
     expect((await member('GET /v1/hosts/h2/usage')).status).toBe(403);
-    await web.page.reload();
+    await web.signIn(token);
+    await web.open('vms/db/graphs');
     await web.sees('Nothing was measured in this period.');
   });
 
   it('sets e-mail up, and mails a scheduled backup, drill and migration that fail', async () => {
     const { settings: { server }, login, messages } = await startMailServer();
+    await web.signIn();
     await web.click('link', 'E-mail');
     await web.press('button', 'Set up…');
     await web.fill({ 'SMTP server': server, 'From': 'vms@example.net', 'To': 'ops@example.net', 'User': 'vms', 'Password': login.password });
