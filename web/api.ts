@@ -1,10 +1,11 @@
 /** Calls to the API, and hooks that keep a resource current. */
 import { createContext } from 'preact';
-import { useContext, useEffect, useState } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
 import type { Principal } from '../contracts/api/access.ts';
-import type { Problem } from '../contracts/api/resources.ts';
-import type { Failure, Operation } from './resources.ts';
+import type { OperationView as Operation, Problem } from '../contracts/api/resources.ts';
 import { inSlot } from './read-slots.ts';
+
+export type Failure = NonNullable<Operation['failure']>;
 
 export class ApiError extends Error {
   readonly failure: Failure;
@@ -55,13 +56,8 @@ export async function request<T>(
   throw new ApiError({ message, code, detail, remedy });
 }
 
-export const change = <T = Operation>(method: string, path: string, body?: object): Promise<T> =>
+export const change = <T>(method: string, path: string, body?: object): Promise<T> =>
   request<T>(method, path, body).finally(refresh);
-
-export const post = (path: string, body = {}): Promise<Operation> => change('POST', path, body);
-
-export const complete = async (path: string, body = {}, method = 'POST'): Promise<Operation> =>
-  follow(await change(method, path, body));
 
 /** Waits for the end of a long operation. Throws its failure. */
 export async function follow(
@@ -148,13 +144,3 @@ export function useResource<T>(
 export const [slowMs, endedMs] = [10_000, 60_000];
 
 export const Session = createContext<Principal>({ name: '', grants: [] });
-
-/** What to offer the user. The server decides what is allowed. */
-export function useRights(project?: string): { seesCluster: boolean; operates: boolean } {
-  const { grants } = useContext(Session);
-  return {
-    seesCluster: grants.some((grant) => grant.project === undefined),
-    operates: grants.some((grant) =>
-      grant.role !== 'viewer' && (grant.project ?? project) === project),
-  };
-}

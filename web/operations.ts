@@ -4,10 +4,11 @@ import type { AnswerOf, InputOf } from '../client/definition.ts';
 import type * as definitions from '../client/operations/index.ts';
 import type { Catalog, CatalogEntry } from '../contracts/api/catalog.ts';
 import { hasBody, parametersOf, rolesOfAccess } from '../contracts/api/operation.ts';
+import type { OperationView as Operation } from '../contracts/api/resources.ts';
 import { change, follow, request, Session, useResource, type Resource } from './api.ts';
-import type { HttpOperations, Operation } from './resources.ts';
+import type { HttpOperations } from './http-operations.ts';
 
-type Defined = typeof definitions;
+type Defined = Omit<typeof definitions, 'default'>;
 type Operations = HttpOperations & {
   [One in keyof Defined]: { input: InputOf<Defined[One]>; answer: AnswerOf<Defined[One]> };
 };
@@ -62,7 +63,7 @@ export function useMay(): (id: Id, project?: string) => boolean {
 
 /** Keeps an answer current. A list comes whole without a `limit`; a null input reads nothing. */
 export function useRead<One extends Id>(
-  id: One, input: (Input<One> & { readonly limit?: number }) | null,
+  id: One, input: Input<One> | (Input<One> & { readonly limit: number }) | null,
   everyMs?: number | ((data: Answer<One> | undefined) => number),
 ): Resource<Answer<One>> {
   const [, path = null, body] = input === null ? [] : requestOf(id, input);

@@ -51,7 +51,8 @@ export const AccessPage = () => (
             User: ({ user }) => user,
             Kind: ({ kind }) => labelText(kind),
             Started: ({ startedAtMs }) => timeText(startedAtMs),
-            '': ({ id }) => <OperationAction key={id} id="endSessions" label="End" given={{ id }} />,
+            '': ({ id }) =>
+              <OperationAction key={id} id="endSessions" label="End" given={{ id }} />,
           }} />
         )}
       </Loaded>

@@ -16,7 +16,8 @@ const links = {
 const Used = ({ total, free }: { total: number; free: number }) => (
   <div class="field">
     {sizeText(free)} free of {sizeText(total)}
-    <Meter label="Used" value={total - free} max={total} tone={free < total / 10 ? 'bad' : 'busy'} />
+    <Meter label="Used" value={total - free} max={total}
+      tone={free < total / 10 ? 'bad' : 'busy'} />
   </div>
 );
 

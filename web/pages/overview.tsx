@@ -33,7 +33,7 @@ function useConcerns(
     ...hosts.filter((one) => hostState(one) === 'silent').map(({ host, silentForMs }) => ({
       state: 'silent', link: url`#/hosts/${host}`,
       text: `Host ${host} has sent no heartbeat for ${spanText(silentForMs)}` })),
-    ...hosts.flatMap(({ host, problems = [] }) => problems.map(({ check, problem }) =>
+    ...hosts.flatMap(({ host, problems }) => problems.map(({ check, problem }) =>
       ({ state: 'failing', text: `Host ${host}, check ${check}: ${problem}`,
         link: url`#/hosts/${host}` }))),
     ...vms.filter(({ state }) => state.endsWith('-failed'))

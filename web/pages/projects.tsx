@@ -38,7 +38,7 @@ function Settings({ project }: { project?: Project }) {
   const templates = useRead('listTemplates', {}, endedMs).data?.map(({ name }) => name);
   const segments = useRead('listHosts', {}, endedMs).data?.flatMap(({ facts }) => facts.segments);
   const some = (label: string, own: readonly string[] = [], all: readonly string[] = []) => (
-    { label, value: own.join(', '), help: `any of: ${[...new Set(all)].join(', ') || 'none yet'}` });
+    { label, value: own.join(', '), help: `any of: ${[...new Set(all)].join(', ') || 'none'}` });
   return (
     <>
       <div class="fields columns">

@@ -79,7 +79,9 @@ export function SearchPage({ words }: { words: string }) {
         {(all) => {
           const vms = all.filter(matcher(words, wordsOfVm));
           return vms.length === 0 ? hasNoOther && <Empty>Nothing matches.</Empty> : (
-            <Card title={countText(vms.length, 'VM')}><Table rows={vms} columns={vmColumns} /></Card>
+            <Card title={countText(vms.length, 'VM')}>
+              <Table rows={vms} columns={vmColumns} />
+            </Card>
           );
         }}
       </Loaded>

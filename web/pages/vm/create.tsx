@@ -105,14 +105,14 @@ function FromTemplate() {
     <Loaded from={useRead('listProjects', {}, endedMs)}>
       {(all) => {
         const own = all.filter((one) => one.templates.length && may('createProjectVm', one.name));
-        const { templates, segments = [] } = own.find(({ name }) => name === chosen) ?? own[0] ?? {};
-        return templates === undefined ? <NoTemplate /> : (
+        const project = own.find(({ name }) => name === chosen) ?? own[0];
+        return project === undefined ? <NoTemplate /> : (
           <Creation title="Use a template of a project" start={start}>
             <NameField />
             <Choice label="Project" name="project" of={own.map(({ name }) => name)}
               onChoose={choose} />
-            <Choice label="Template" name="template" of={templates} />
-            <Choice label="Network" name="segment" of={segments} blank="Default" />
+            <Choice label="Template" name="template" of={project.templates} />
+            <Choice label="Network" name="segment" of={project.segments} blank="Default" />
             <Field label="Memory" name="memory" hint="that of the template" />
             <Field label="vCPUs" name="vcpuCount" hint="those of the template" />
             <AddressField />

@@ -93,7 +93,7 @@ const DiskAction = ({ spec, disk: { name, cdrom, sizeBytes } }: Props & { disk: 
 
 const DiskAdditions = ({ spec }: Props) => (
   <div class="actions">
-    <Edit spec={spec} label="Insert ISO" title={`Add a CD-ROM to ${spec.name}`} changes={({ iso }) =>
+    <Edit spec={spec} label="Insert ISO" title={`Add a CD to ${spec.name}`} changes={({ iso }) =>
       added('disks', spec, freeName('cd', spec.disks), { sourceImage: iso, cdrom: true })}>
       <ImageChoice kind="iso" />
     </Edit>
