@@ -48,7 +48,7 @@ export const setEmail = servedOperation({
     from: required(kinds.checked(emailAddress, { argument: 'address', help: 'the sender' })),
     to: required(kinds.checked(emailRecipients, {
       argument: 'addresses', help: 'up to 10 recipients (comma-separated or repeated)',
-      parse: (text, earlier: string[] = []) => [...earlier, ...listOf(text)],
+      parse: (text, earlier?: string[]) => [...earlier ?? [], ...listOf(text)],
     })),
     tls: kinds.choice(tlsModes,
       { argument: 'mode', help: 'default: implicit on port 465, and otherwise starttls' }),

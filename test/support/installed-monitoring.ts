@@ -21,7 +21,7 @@ export async function expectGraphsAndEmail(tier: FastTier): Promise<void> {
   const outside = await openForward({ listen: socket, connect: endpoint });
   const inside = await tier.lab.start({ name: 'mail', namespace: h1.namespace, ready: 'line',
     command: [process.execPath, scriptPath('lab/port-forward.ts'), JSON.stringify([{ listen: endpoint, connect: socket }])] });
-  onTestFinished(async () => void (outside.close(), await inside.stop()));
+  onTestFinished(() => inside.stop().finally(() => outside.close()));
   writeFileSync(h1.path('/root/mail.pem'), login.ca);
   writeFileSync(h1.path('/root/mail-password'), login.password);
   await h1.run(`novacron email set --server ${server} --from vms@example.net --to ops@example.net \\
