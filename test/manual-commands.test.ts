@@ -11,12 +11,14 @@ import { hostProgram } from '../runners/host/local-cli.ts';
 import { ledgerProgram } from '../runners/ledger/main.ts';
 
 const read = (path: string): string => readFileSync(join(installationRoot, path), 'utf8');
-const pages = globSync(['README.md', 'SECURITY.md', 'docs/{guides,operations}/*.md'], { cwd: installationRoot });
+const pages = globSync(['README.md', 'SECURITY.md', 'docs/tutorial.md', 'docs/{guides,operations}/*.md'],
+  { cwd: installationRoot });
 const programs = [describeProgram(), hostProgram(), ledgerProgram()];
 
-/** Commands of the shell blocks, and spans of code in the prose, without comments or `sudo`. */
+/** Commands of shell blocks and after prompts, and spans of code in the prose, without comments or `sudo`. */
 function commandsIn(page: string): { line: string; isBlock: boolean }[] {
-  const blocks = [...page.matchAll(/^ *```(?:sh|bash).*\n([^]*?)^ *```/gm)]
+  const prompted = page.matchAll(/^ *(?:\$|h\d#) (novacron (?:.*\\\n)*.*)/gm);
+  const blocks = [...page.matchAll(/^ *```(?:sh|bash).*\n([^]*?)^ *```/gm), ...prompted]
     .flatMap(([, text = '']) => text.replaceAll('\\\n', '').split('\n'));
   const spans = [...page.replaceAll(/^ *```[^]*?^ *```/gm, '').matchAll(/`([^`]+)`/g)].map(([, text = '']) => text);
   return [...blocks, ...spans].flatMap((text, index) =>
@@ -81,8 +83,10 @@ it('finds each kind of mistake', () => {
     'See `novacron vm gone`, `novacron-host list --gone` and /opt/novacron/infra/temporal/prepare.ts.', '```sh',
     'cd /tmp && node runners/ledger/main.ts dump', 'helm install x infra/helm/novacron', 'novacron-gone',
     'sudo novacron vm list --json | jq . # --fine', 'cat /opt/novacron/infra/host/60-novacron.conf', '```',
+    '```console', '$ novacron vm lost', 'novacron: output', '```',
   ].join('\n')).map((problem) => problem.replace(/.*: /, ''))).toEqual([
     '/opt/novacron/infra/temporal/prepare.ts is not in the package', 'a package has no TypeScript',
-    'infra/helm/novacron is a path of the checkout', 'no such program', 'gone is unknown', '--gone is unknown',
+    'infra/helm/novacron is a path of the checkout', 'no such program', 'lost is unknown',
+    'gone is unknown', '--gone is unknown',
   ]);
 });
