@@ -77,17 +77,21 @@ export async function follow(
   return operation;
 }
 
+interface Query {
+  /** The method, the path and the body. */
+  readonly parts: readonly [string, string, object?];
+  readonly isList: boolean;
+}
+
 /** A list comes whole, unless its path has a `limit`. */
-async function read(path: string, body?: object): Promise<unknown> {
-  if (body !== undefined) return request('POST', path, body);
-  type Page = { items?: unknown[]; nextCursor?: string | null };
-  const first = await request<Page>('GET', path);
-  if (first.items === undefined || first.nextCursor === undefined) return first;
+async function read({ parts: [method, path, body], isList }: Query): Promise<unknown> {
+  const first = await request<{ items: unknown[]; nextCursor: string | null }>(method, path, body);
+  if (!isList) return first;
   if (path.includes('limit=')) return first.items;
   for (let page = first; page.nextCursor;) {
     page = await request('GET', `${path}${path.includes('?') ? '&' : '?'}limit=1000&cursor=${
       page.nextCursor}`);
-    first.items.push(...page.items ?? []);
+    first.items.push(...page.items);
   }
   return first.items;
 }
@@ -98,19 +102,19 @@ export interface Resource<T> {
   readonly failure: Failure | undefined;
 }
 
-/** Polls while the tab is visible, and after each change. A null path reads nothing. */
+/** Polls while the tab is visible, and after each change. A null query reads nothing. */
 export function useResource<T>(
-  path: string | null, everyMs: number | ((data: T | undefined) => number) = 3_000, body?: object,
+  query: Query | null, everyMs: number | ((data: T | undefined) => number) = 3_000,
 ): Resource<T> {
-  const key = JSON.stringify([path, body]);
+  const key = JSON.stringify(query);
   const [state, setState] = useState<{ key?: string; failure?: Failure }>({});
   useEffect(() => {
-    if (path === null) return undefined;
+    if (query === null) return undefined;
     const left = new AbortController();
     let [timer, wakeCount] = [0, 0];
     const poll = async (): Promise<void> => {
       const startedAtMs = Date.now();
-      const result = await inSlot(path, async () => left.signal.aborted || read(path, body))
+      const result = await inSlot(query.parts[1], async () => left.signal.aborted || read(query))
         .then((data) => ({ data }), (error: unknown) => ({ failure: failureOf(error) }));
       if (left.signal.aborted) return;
       if ('data' in result) latest.set(key, result.data);

@@ -66,6 +66,6 @@ export function useRead<One extends Id>(
   id: One, input: Input<One> | (Input<One> & { readonly limit: number }) | null,
   everyMs?: number | ((data: Answer<One> | undefined) => number),
 ): Resource<Answer<One>> {
-  const [, path = null, body] = input === null ? [] : requestOf(id, input);
-  return useResource(path, everyMs, body);
+  const { isList } = entryOf(id);
+  return useResource(input && { parts: requestOf(id, input), isList }, everyMs);
 }

@@ -13,6 +13,7 @@ export interface CatalogEntry extends Pick<OperationHead, 'route' | 'summary' | 
   /** Whose roles count besides the cluster's: the resource's project's, or any project's. */
   readonly projects: 'none' | 'own' | 'any';
   readonly isLong: boolean;
+  readonly isList: boolean;
   readonly fields: Readonly<Record<string, FormField>>;
 }
 

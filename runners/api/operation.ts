@@ -72,6 +72,7 @@ export interface Operation extends Omit<Head<Route, never>, 'input'> {
   readonly input: z.ZodObject;
   /** Those of its definition, if it has one. */
   readonly fields?: Fields;
+  readonly answer?: Answer;
   readonly hasBody: boolean;
   /** A schema, or the media type of a `Response` that `run` builds itself. */
   readonly output: z.ZodType | string;

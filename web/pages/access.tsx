@@ -37,7 +37,7 @@ export const AccessPage = () => (
             '': ({ name }) => (
               <OperationAction key={name} id="revokeToken" label="Revoke" kind="danger"
                 title={`Revoke ${name}`} given={{ name }}>
-                <p>Whoever has signed in with it is signed out.</p>
+                <p>Its sessions end too.</p>
               </OperationAction>
             ),
           }} />

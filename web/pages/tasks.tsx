@@ -1,4 +1,4 @@
-/** What runs now, and the log of finished changes, whoever started them. */
+/** What runs now, and the log of finished changes. */
 import { useState } from 'preact/hooks';
 import type { AuditRecord } from '../../contracts/api/audit.ts';
 import { endedMs, slowMs, url } from '../api.ts';

@@ -1,6 +1,6 @@
 /** Buttons that change the cluster, with their pending and error states. */
 import type { ComponentChildren } from 'preact';
-import { useEffect, useId, useRef, useState } from 'preact/hooks';
+import { useId, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { failureOf } from '../api.ts';
 import type { Failure } from '../resources.ts';
 import { Problem, type Parent } from './layout.tsx';
@@ -31,7 +31,7 @@ export function Dialog(
   { title, onClose, children }: Parent & { title: string; onClose: () => void },
 ) {
   const [dialog, id] = [useRef<HTMLDialogElement>(null), useId()];
-  useEffect(() => dialog.current?.showModal(), []);
+  useLayoutEffect(() => dialog.current?.showModal(), []);
   return (
     <dialog ref={dialog} aria-labelledby={id} onClose={onClose}>
       <h2 id={id}>{title}</h2>

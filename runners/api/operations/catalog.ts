@@ -25,6 +25,7 @@ function entryOf(row: Operation): CatalogEntry {
   const projects = resource === 'projects' ? 'any' : 'own';
   return {
     route, summary, access, isLong, projects: inProjects ? projects : 'none', fields: fieldsOf(row),
+    isList: row.answer?.kind === 'list',
   };
 }
 

@@ -31,27 +31,28 @@ export const addressesOf = (
     })))
   .toSorted((a, b) => Number(a.card === null) - Number(b.card === null)).slice(0, addressCountMax);
 
-async function ask(hypervisor: Hypervisor, vm: VmName): Promise<GuestAddresses> {
+type Told = Omit<GuestAddresses, 'isDisconnected'>;
+
+async function ask(hypervisor: Hypervisor, vm: VmName): Promise<Told> {
   const { nics, guestAgent } = await hypervisor.spec(vm);
-  const isDisconnected = existsSync(disconnectedPath(hypervisor.paths(vm)));
   try {
     const interfaces =
       await hypervisor.askAgent(vm, 'guest-network-get-interfaces', { reply, timeoutMs });
-    return { addresses: addressesOf(interfaces, nics), problem: null, isDisconnected };
+    return { addresses: addressesOf(interfaces, nics), problem: null };
   } catch (error) {
     if (readFailure(error)?.code !== 'vm/agent') throw error;
     const problem = guestAgent ? `no guest agent answers; install qemu-guest-agent in ${vm}`
       : `${vm} has no channel for a guest agent; add one with `
         + `\`novacron vm edit ${vm} guestAgent=true --restart\``;
-    return { addresses: [], problem, isDisconnected };
+    return { addresses: [], problem };
   }
 }
 
-const asking = new Map<VmName, Promise<GuestAddresses>>();
+const asking = new Map<VmName, Promise<Told>>();
 
 /** Readers share one question, because a backup's freeze and thaw queue up on the same channel. */
-export function askForAddresses(hypervisor: Hypervisor, vm: VmName): Promise<GuestAddresses> {
+export async function askForAddresses(hypervisor: Hypervisor, vm: VmName): Promise<GuestAddresses> {
   const answer = asking.get(vm) ?? ask(hypervisor, vm).finally(() => asking.delete(vm));
   asking.set(vm, answer);
-  return answer;
+  return { ...await answer, isDisconnected: existsSync(disconnectedPath(hypervisor.paths(vm))) };
 }

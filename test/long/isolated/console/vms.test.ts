@@ -1,6 +1,6 @@
 /** A VM's life in the page, from the upload of its image to its deletion. */
 import { hash } from 'node:crypto';
-import { existsSync, readdirSync, readFileSync, truncateSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { gib, mib } from '../../../../contracts/units.ts';
@@ -17,8 +17,11 @@ describePage('VMs in the page', {}, (web) => {
   const specOf = async (vm: string) => (await web.lab.client.vms.get(vm)).entry.spec;
   const prints = (vm: string, word: string) =>
     expect.poll(() => readFileSync(web.lab.paths(vm).serialLog, 'utf8'), slow).toContain(word);
-  const choose = async (name: string, buffer?: Buffer) => {
-    await web.page.getByLabel('ISO or disk image').setInputFiles(buffer ? { name, buffer, mimeType: 'application/octet-stream' } : name);
+  const choose = async (name: string, content: Buffer, sizeBytes = content.length) => {
+    const file = web.lab.file(name);
+    writeFileSync(file, content);
+    truncateSync(file, sizeBytes);
+    await web.page.getByLabel('ISO or disk image').setInputFiles(file);
     await web.fill({ 'Store on': 'h1' });
   };
 
@@ -35,7 +38,7 @@ describePage('VMs in the page', {}, (web) => {
     await submit('Upload');
     await web.row('my-disk.raw').waitFor();
     await click('button', 'Upload…');
-    await choose('cut.iso', installerIso().subarray(0, 100_000));
+    await choose('cut.iso', installerIso(), 100_000);
     for (const [Name, refusal] of Object.entries({ '': 'cut off', 'my-disk.raw': 'exists', 'isos/a.iso': 'up to 200 letters' })) {
       await fill({ Name });
       await click('button', 'Upload');
@@ -47,10 +50,8 @@ describePage('VMs in the page', {}, (web) => {
   });
 
   it('shows the progress of an upload, and leaves nothing of a cancelled one', async () => {
-    const file = web.lab.file('large.raw', '');
-    truncateSync(file, gib);
     await web.click('button', 'Upload…');
-    await choose(file);
+    await choose('large.raw', diskImage(), gib);
     await web.click('button', 'Upload');
     await web.sees(/MiB of 1(\.0+)? GiB/);
     expect(partials()).toHaveLength(1);
