@@ -46,7 +46,7 @@ export const failures = {
   'vm/start-failed': row('The VM could not be started', false, 'operator',
     'Read its log with `novacron vm logs VM --qemu`.'),
   'vm/agent': row('The guest agent did not carry out the command', false, 'operator',
-    'Create the VM with `guestAgent: true`, and run `qemu-guest-agent` in the guest.'),
+    'Set `guestAgent=true` with `novacron vm edit`, and run `qemu-guest-agent` in the guest.'),
   'vm/image-refused': row('The disk image is refused', false, 'requester',
     'Correct the named problem. Images must be complete, have no backing file, and lie in '
       + 'one of the host\'s `imageDirectories`.'),
