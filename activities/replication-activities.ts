@@ -39,7 +39,7 @@ export function nextProtection(
     refuse(`witness fencing pauses a VM through its lease: ${vm} needs failover: automatic`);
   }
   if (typeof settings.applicationConsistentEveryMs === 'number' && spec.guestAgent !== true) {
-    refuse('application-consistent points need a VM that was created with guestAgent: true');
+    refuse(`application-consistent points need guestAgent: true in the spec of ${vm}`);
   }
   const obstacle = exclusionObstacle(spec, next);
   return obstacle === null ? next : refuse(obstacle);
