@@ -63,12 +63,15 @@ export async function readStranded(
   }).toSorted((a, b) => a.vm.localeCompare(b.vm));
 }
 
-/** Null if it must wait. `subject` replaces the VM's name. */
-export function commandFor({ vm, host, action, needs }: StrandedVm, subject = vm): string | null {
-  const option = { 'nothing': '', 'host-destroyed': ' --host-destroyed',
-    'fence': ` --fence "HOW YOU KNOW THAT ${host} IS OFF"` }[needs];
-  return action === 'wait' ? null : `novacron ${action} ${subject}${option}`;
+/** For VMs of one host. `--host-destroyed` is never offered, because it would be pasted unread. */
+export function flagFor(vms: readonly StrandedVm[]): string {
+  const host = vms.find(({ needs }) => needs !== 'nothing')?.host;
+  return host === undefined ? '' : ` --fence "HOW YOU KNOW THAT ${host} IS OFF"`;
 }
+
+/** Null if it must wait. */
+export const commandFor = (one: StrandedVm): string | null =>
+  (one.action === 'wait' ? null : `novacron ${one.action} ${one.vm}${flagFor([one])}`);
 
 /** What is left of the VM outside its host. */
 export function prospectText({ action, repository, pointAgeMs, pointFailure }: StrandedVm): string {

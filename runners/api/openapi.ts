@@ -54,7 +54,8 @@ function describe(row: Operation, reference: Reference): Json {
       ...(output === 'redirect' ? { 302: { description: 'Redirect' } } : { [isLong ? 202 : 200]: {
         description: isLong ? 'The operation has started' : 'Success',
         content: typeof output === 'string'
-          ? { [output]: { schema: output === 'text/event-stream' ? event : { type: 'string' } } }
+          ? { [output]: { schema: output === 'text/event-stream' ? event : {
+            type: 'string', ...output === 'application/octet-stream' && { format: 'binary' } } } }
           : json(output, 'Response'),
       } }),
       default: { $ref: '#/components/responses/Problem' },

@@ -2,6 +2,7 @@
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
+import { strandedLines } from '../../cli/commands/recovery/stranded.ts';
 import type { World } from '../../cli/context.ts';
 import { runCommandLine } from '../../cli/program.ts';
 import { encryptSecrets } from '../../lib/repository/registry.ts';
@@ -72,6 +73,8 @@ it('recovers a host from each repository, continues a half-done recovery, and na
   expect(inputs[0].plan.name).not.toBe(inputs[1].plan.name);
   expect(text).toMatch(/bare .*not protected[^]*fresh .*no point[^]*off .*stopped[^]*shared .*novacron failover shared/);
   expect(exitCode).toBe(4);
+  expect(strandedLines(JSON.parse((await run('vm stranded --json')).text).vms).join('\n'))
+    .toMatch(/2 to recover: novacron recover --host h2 --fence.*\n.*1 to fail over: .* h2 --fence.*\n.*2 without/);
 });
 
 it('offers the recovery with the age of the newest point, also while the store is away', async () => {

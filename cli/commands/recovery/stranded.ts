@@ -1,5 +1,7 @@
 /** The VMs of silent hosts, in `novacron vm stranded` and `novacron status`. */
-import { commandFor, prospectText, type StrandedVm } from '../../../client/diagnosis/stranded.ts';
+import {
+  commandFor, flagFor, prospectText, type StrandedVm,
+} from '../../../client/diagnosis/stranded.ts';
 import { done, table, type CommandResult } from '../../output.ts';
 
 export const strandedResult = (vms: readonly StrandedVm[]): CommandResult =>
@@ -13,12 +15,12 @@ export function strandedLines(all: readonly StrandedVm[]): string[] {
   const down = all.filter(({ desired }) => desired === 'running');
   const byHost = [...Map.groupBy(down, ({ host }) => host)].slice(0, hostCountMax);
   return down.length === 0 ? [] : ['', ...byHost.flatMap(([host, vms]) => {
-    const { recover = [], failover, wait } = Object.groupBy(vms, ({ action }) => action);
-    const strictest = recover.find(({ needs }) => needs !== 'nothing') ?? recover[0];
+    const { recover, failover, wait } = Object.groupBy(vms, ({ action }) => action);
     return [`${host} is silent. If it is lost:`,
-      ...strictest ? [`  ${recover.length} to recover: ${commandFor(strictest, `--host ${host}`)}`]
-        : [],
-      ...failover ? [`  ${failover.length} to fail over: novacron host failover ${host}`] : [],
+      ...recover ? [`  ${recover.length} to recover: novacron recover --host ${host}${
+        flagFor(recover)}`] : [],
+      ...failover ? [`  ${failover.length} to fail over: novacron host failover ${host}${
+        flagFor(failover)}`] : [],
       ...wait ? [`  ${wait.length} without a recovery point, which only ${host} can start`] : []];
   }), '`novacron vm stranded` lists the VMs of all silent hosts.'];
 }

@@ -37,6 +37,9 @@ const newKey = (): string => [...crypto.getRandomValues(new Uint8Array(32))]
 
 function KeyFields() {
   const [[key], [isNew, setNew]] = [useState(newKey), useState(true)];
+  // Each dialog has a new key, so a file from an earlier attempt must not count as saved.
+  const [download, setDownload] = useState<'due' | 'begun'>('due');
+  const fileName = `repository-${new Date().toISOString().slice(0, 19).replaceAll(':', '')}.key`;
   return (
     <>
       <label class="check">
@@ -48,10 +51,13 @@ function KeyFields() {
           <input type="hidden" name="secretKey" value={key} />
           <p><b>Nothing can be restored without its key.</b> Keep a copy outside this site.</p>
           <div class="bar">
-            <a class="button" href={`data:text/plain,${key}%0A`} download="repository.key">
-              Download the key
-            </a>
-            <label><input type="checkbox" required />I have saved the key</label>
+            <a class="button" href={`data:text/plain,${key}%0A`} download={fileName}
+              onClick={() => setDownload('begun')}>Download the key</a>
+            <label>
+              <input type="checkbox" required ref={(box) =>
+                box?.setCustomValidity(download === 'due' ? 'Download the key first.' : '')} />
+              I have saved the key
+            </label>
           </div>
         </div>
       ) : <Field label="Key" name="secretKey" type="password" hint="64 hex digits" isRequired />}

@@ -1,4 +1,5 @@
 /** The folders of a recovery point, with downloads. */
+import { useRef } from 'preact/hooks';
 import type { PointFolder } from '../../../contracts/api/points.ts';
 import { url } from '../../api.ts';
 import { sizeText, timeText } from '../../format.ts';
@@ -72,8 +73,11 @@ const dayMs = 86_400_000;
 
 export function FilesPage({ id }: { id: string }) {
   const place = { vm: '', point: '', ...Object.fromEntries(new URLSearchParams(id)) };
+  const hasFailed = useRef(false);
   // A point does not change, and each request would keep its helper guest running.
-  const folder = useRead('listFiles', place, (data) => (data && !data.listing ? 200 : dayMs));
+  const folder = useRead('listFiles', place,
+    (data) => (data && !data.listing && !hasFailed.current ? 200 : dayMs));
+  hasFailed.current = folder.failure !== undefined;
   return (
     <>
       <Heading title={`Files of ${place.vm}`}>

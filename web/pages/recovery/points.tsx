@@ -99,7 +99,7 @@ export function Points({ vm, canReplace }: { vm: string; canReplace: boolean }) 
           Files
         </a>
       )}
-      {may('restoreVm', project)
+      {may('restoreVm', canReplace ? project : undefined)
         && <button aria-haspopup="dialog" onClick={() => setRestored(point)}>Restore…</button>}
     </div>
   );

@@ -4,7 +4,7 @@ import { endedMs } from '../../api.ts';
 import { countText, sentenceText, timeText } from '../../format.ts';
 import { call, useMay, useRead, type Answer, type Input } from '../../operations.ts';
 import { Field } from '../../parts/actions.tsx';
-import { Card, Loaded, Table } from '../../parts/layout.tsx';
+import { Card, Facts, Loaded, Table } from '../../parts/layout.tsx';
 import { More, OperationAction } from '../../parts/operation-form.tsx';
 import { ReviewDialog, type Review } from './review-dialog.tsx';
 
@@ -75,6 +75,11 @@ function Change({ scope, tiers }: { scope: Scope; tiers: string | undefined }) {
 const subjects: Readonly<Record<string, string>> =
   { repository: 'VMs in', label: 'Also, VMs with', vm: 'Only' };
 
+const Rules = ({ of }: { of: Answer<'showRetention'>['rules'] }) => (
+  <Facts of={Object.fromEntries(
+    of.map(({ scope, name, tiers }) => [`${subjects[scope]} ${name}`, tiersText(tiers)]))} />
+);
+
 export function Retention(scope: Scope) {
   const [{ name, vm }, may] = [scope, useMay()];
   const retention = useRead('showRetention', may('showRetention') ? { name } : null, endedMs);
@@ -86,20 +91,14 @@ export function Retention(scope: Scope) {
     <Card title="Retention" aside={retention.data && may('setRetention')
       && <Change scope={scope} tiers={rules[0]?.tiers} />}>
       <Loaded from={retention}>
-        {() => (
-          <Table rows={rules} columns={{
-            For: (rule) => `${subjects[rule.scope]} ${rule.name}`,
-            Keeps: ({ tiers }) => tiersText(tiers),
-          }} />
-        )}
+        {() => <Rules of={rules} />}
       </Loaded>
       {pending && (
         <div class="bar">
           <p>The earlier rules of {name} keep their points until {timeText(pending.untilMs)}.</p>
           <OperationAction id="undoRetention" label="Undo" given={{ name }}
             title={`Go back to the earlier rules of ${name}`}>
-            {pending.rules.map((rule) =>
-              <p><b>{subjects[rule.scope]} {rule.name}:</b> {tiersText(rule.tiers)}</p>)}
+            <Rules of={pending.rules} />
           </OperationAction>
         </div>
       )}

@@ -78,7 +78,7 @@ export function VmBackups({ vm: shown }: { vm: Vm }) {
         {protection && <State of={protection} />}
         {!repository && <Empty>{vm} is not protected, so it gets no recovery points.</Empty>}
       </Card>
-      <Points vm={vm} canReplace={state === 'running' || state === 'stopped'} />
+      <Points vm={vm} canReplace={repository !== undefined && /^(running|stopped)$/.test(state)} />
       {repository && <Retention name={repository} vm={vm} />}
     </>
   );

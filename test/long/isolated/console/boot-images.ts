@@ -11,8 +11,8 @@ function bootSector(word: string, first = ''): Buffer {
   return sector;
 }
 
-export const diskImage = (sizeBytes = mib): Buffer =>
-  Buffer.concat([bootSector('booted-image'), randomBytes(sizeBytes - 512)]);
+export const diskImage = (sizeBytes = mib, word = 'booted-image'): Buffer =>
+  Buffer.concat([bootSector(word), randomBytes(sizeBytes - 512)]);
 
 /** An El Torito CD that writes a boot sector to the first disk. */
 export function installerIso(): Buffer {
