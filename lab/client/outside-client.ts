@@ -11,6 +11,9 @@ import type { ReadBack } from './redis-writer.ts';
 import { witnessAnswerMsMax } from './witness-line.ts';
 import type { WitnessRequest, WitnessStatus } from './witness-line.ts';
 
+/** Reading back takes longer with each minute of writes. */
+const readBackMsMax = 300_000;
+
 const program = scriptPath('lab/client/main.ts');
 
 /** Gaps and writes since the last mark. */
@@ -69,15 +72,15 @@ export class OutsideClient {
   }
   /** Reads every acknowledged write back and starts a new count. */
   async readBack(): Promise<ReadBack> {
-    return await this.#ask({ op: 'read-back' }) as unknown as ReadBack;
+    return await this.#ask({ op: 'read-back' }, readBackMsMax) as unknown as ReadBack;
   }
   /** The same over a new connection: of a guest that was booted again. */
   async readBackAnew(): Promise<ReadBack> {
-    return await this.#ask({ op: 'read-back-anew' }) as unknown as ReadBack;
+    return await this.#ask({ op: 'read-back-anew' }, readBackMsMax) as unknown as ReadBack;
   }
   /** When each write that the guest no longer has was acknowledged, in ms since 1970. */
   async lostWriteTimes(): Promise<number[]> {
-    return (await this.#ask({ op: 'lost-write-times' }))['times'] as number[];
+    return (await this.#ask({ op: 'lost-write-times' }, readBackMsMax))['times'] as number[];
   }
   /** Asks the witness over a new connection; null when nothing answers within a second or two. */
   async probe(): Promise<WitnessStatus | null> {
@@ -112,7 +115,9 @@ export class OutsideClient {
     return String(answer?.['error'] ?? this.#complaint.slice(-300));
   }
 
-  async #ask(command: { readonly op: string } & Record<string, unknown>,
+  async #ask(
+    command: { readonly op: string } & Record<string, unknown>,
+    timeoutMs = witnessAnswerMsMax + 30_000,
   ): Promise<Record<string, unknown>> {
     const id = this.#nextId++;
     const answer = await new Promise<Record<string, unknown> | null>((resolve) => {
@@ -120,7 +125,7 @@ export class OutsideClient {
       const timer = setTimeout(() => {
         this.#waiting.delete(id);
         resolve({ error: 'no answer in time' });
-      }, witnessAnswerMsMax + 30_000);
+      }, timeoutMs);
       this.#waiting.set(id, (line) => {
         clearTimeout(timer);
         resolve(line);
