@@ -51,6 +51,14 @@ const Running = () => (
 const wordsOf = ({ action, outcome, actor, input = {} }: AuditRecord): string =>
   [taskText(action), outcome, actor, ...Object.values(input)].join(' ');
 
+/** The log does not know how an upload has ended. */
+const Result = ({ action, outcome, detail }: AuditRecord) => (
+  <>
+    <Badge state={action === 'openUpload' && outcome === 'succeeded' ? 'opened' : outcome} />
+    {detail && <small class="detail">{detail}</small>}
+  </>
+);
+
 function Finished() {
   const [[filter, setFilter], [cursors, setCursors]] = [useState(''), useState<string[]>([])];
   const cursor = cursors.at(-1);
@@ -63,8 +71,7 @@ function Finished() {
               Task: ({ action, workflowId }) => <TaskName kind={action} workflowId={workflowId} />,
               Of: ({ input: { vm, host, project } = {} }) =>
                 (vm ? <VmLink vm={String(vm)} /> : host ?? project),
-              Result: ({ outcome, detail }) =>
-                <><Badge state={outcome} />{detail && <small class="detail">{detail}</small>}</>,
+              Result: (record) => <Result {...record} />,
               Ended: ({ atMs, occurredAtMs = atMs }) => timeText(occurredAtMs),
               By: ({ actor }) => <span class="detail">{actor}</span>,
             }} empty={nextCursor ? 'No such task here. Try the older ones.' : 'No such task.'} />
