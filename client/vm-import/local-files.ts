@@ -38,7 +38,9 @@ export async function whileRoomLasts<T>(
   const room = new AbortController();
   const timer = setInterval(() => void freeBytes(folder).then(
     (bytes) => bytes < 0 && room.abort(full(folder)), () => undefined), 100);
-  return copy(AbortSignal.any([signal, room.signal])).finally(() => clearInterval(timer));
+  return copy(AbortSignal.any([signal, room.signal]))
+    .catch((error: unknown) => { throw room.signal.reason ?? error; })
+    .finally(() => clearInterval(timer));
 }
 
 /** Failure: disk/full. */
@@ -46,12 +48,13 @@ export async function writeWithinSpace(
   content: AsyncIterable<Buffer>, path: string, signal: AbortSignal,
 ): Promise<void> {
   let roomBytes = await freeBytes(dirname(path));
-  await pipeline(async function* () {
+  // Other copies and thin disks take space meanwhile.
+  await whileRoomLasts(dirname(path), signal, (either) => pipeline(async function* () {
     for await (const chunk of content) {
       if ((roomBytes -= chunk.length) < 0) throw full(dirname(path));
       yield chunk;
     }
-  }, createWriteStream(path, { flags: 'wx', mode: 0o600 }), { signal });
+  }, createWriteStream(path, { flags: 'wx', mode: 0o600 }), { signal: either }));
 }
 
 /** QEMU holds a lock on each image that it has open. */

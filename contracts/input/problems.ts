@@ -7,7 +7,7 @@ import { CodedError } from '../failures.ts';
 
 const problemCountMax = 20;
 const valueLengthMax = 80;
-const secretField = /(key|keys|secret|token|password|userdata)$/i;
+const secretField = /(key|keys|secret|token|password|credentials|userdata)$/i;
 
 const typeNames: Readonly<Record<string, string>> = {
   string: 'text (put numbers in quotes)', boolean: 'true or false', int: 'a whole number',

@@ -9,6 +9,7 @@ import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import type { VmEntry } from '../../contracts/ownership.ts';
 import { mib } from '../../contracts/units.ts';
 import type { HostContext } from '../../runners/host/host-context.ts';
+import { noteUpload } from '../../runners/host/images/fetched-images.ts';
 import { ImageOffers } from '../../runners/host/images/image-offers.ts';
 import { fetchImages, imageServer, pendingImages, tidyImages } from '../../runners/host/images/image-transfer.ts';
 import { servePeerLinks } from '../../runners/host/migration/peer-link.ts';
@@ -146,3 +147,13 @@ it('removes a fetched image only if it is old, unused, unchanged and still at it
     expect(await isKeptAfter(31)).toBe(true);
   }
 }, 60_000);
+
+it('removes the file of an abandoned upload within a day', async () => {
+  const partial = join(images, '.upload');
+  await noteUpload(contextOf(hostA).config, partial);
+  writeFileSync(partial, 'half');
+  await tidyImages(contextOf(hostA), Date.now() + 3_600_000);
+  expect(existsSync(partial)).toBe(true);
+  await tidyImages(contextOf(hostA), Date.now() + 86_400_000);
+  expect(existsSync(partial)).toBe(false);
+});

@@ -77,6 +77,18 @@ it('recovers a host from each repository, continues a half-done recovery, and na
     .toMatch(/2 to recover: novacron recover --host h2 --fence.*\n.*1 to fail over: .* h2 --fence.*\n.*2 without/);
 });
 
+it('recovers the rest when one VM already runs, or has an unreadable point', async () => {
+  const { run } = await cluster({
+    web: {}, here: { owner: 'h1' },
+    half: { owner: 'h1', lastStarted: 0, recovery: {}, protection: { repository: 'gone', id: 'half', branch: 'main' } },
+  }, ['web', 'here']);
+  const inputs = [{ plan: { vms: [{ name: 'web' }] } }];
+  expect(await run('recover here,web --fence off --yes'))
+    .toMatchObject({ exitCode: 0, inputs, text: expect.stringContaining('here is left out') });
+  expect(await run('recover --host h2 --fence off --yes'))
+    .toMatchObject({ exitCode: 4, inputs, text: expect.stringContaining('half is left out') });
+});
+
 it('offers the recovery with the age of the newest point, also while the store is away', async () => {
   const { run, directory } = await cluster({ web: {} });
   for (const line of ['why web', 'failover web', 'vm stranded']) {

@@ -21,13 +21,17 @@ interface Located {
   readonly entry?: VmEntry | null;
 }
 
+interface LeftOutVm {
+  readonly vm: string;
+  readonly reason: string;
+  /** It should be running, and is not. */
+  readonly isDown: boolean;
+}
+
 export interface RecoveryPlans {
   /** One for each repository. */
   readonly plans: readonly RecoveryPlan[];
-  /** The host's other VMs. `isDown`: it should be running. */
-  readonly leftOut: readonly {
-    readonly vm: string; readonly reason: string; readonly isDown: boolean;
-  }[];
+  readonly leftOut: readonly LeftOutVm[];
 }
 
 const refusal = (detail: string): CodedError => new CodedError('input/invalid', detail);
@@ -89,31 +93,40 @@ export async function planForVms(
 ): Promise<RecoveryPlans> {
   const located = await locateVms(context, vms, from);
   const hosts = await (await context.backend.ledger()).listHosts();
-  for (const { vm, entry } of located) {
-    if (!entry || entry.ceded !== undefined || isUnstarted(entry)) continue;
-    const host = hosts.find(({ facts }) => facts.name === entry.owner);
-    // A recovery would report success, and change nothing but start the VM.
-    if (host === undefined || isSilent(host)) continue;
-    throw refusal(`${vm}'s host ${notLost(host)}. For an earlier point, use \`novacron restore\``);
+  const [lost, leftOut]: [Located[], LeftOutVm[]] = [[], []];
+  for (const one of located) {
+    const { vm, entry } = one;
+    const isOwned = entry && entry.ceded === undefined && !isUnstarted(entry);
+    const host = isOwned && hosts.find(({ facts }) => facts.name === entry.owner);
+    if (!host || isSilent(host)) lost.push(one);
+    // Left out and not refused, so that a partly failed recovery can be repeated as typed.
+    else leftOut.push({ vm, reason: `its host ${notLost(host)}`, isDown: false });
   }
-  return { plans: plansOf(located), leftOut: [] };
+  if (lost.length > 0) return { plans: plansOf(lost), leftOut };
+  const { vm, reason } = leftOut[0]!;
+  throw refusal(`${vm}: ${reason}. For an earlier point, use \`novacron restore\``);
 }
 
 /** The VMs that a failed recovery has taken from the host. Only their points still name it. */
-async function halfRecovered(context: ClientContext, host: string): Promise<Located[]> {
+async function halfRecovered(
+  context: ClientContext, host: string, from: string | undefined,
+): Promise<{ located: Located[]; unreadable: LeftOutVm[] }> {
   const cluster = await clusterOf(context);
   const keys = (await cluster.ledger.listVms({ keys: ['protected'], form: 'summary' }))
     .filter(({ lastStarted, owner }) => lastStarted === 0 && owner !== host)
     .map(({ vm }) => nameKey(vm));
   const unstarted = (await cluster.ledger.listVms({ keys })).flatMap((entry) =>
     (entry.protection && isUnstarted(entry)
-      ? { vm: entry.vm, repository: entry.protection.repository, entry } : []));
+      ? { vm: entry.vm, repository: from ?? entry.protection.repository, entry } : []));
   const points = await readNewestPoints(cluster, unstarted);
-  return unstarted.filter(({ vm }) => {
-    const { point, failure } = points.get(vm) ?? {};
-    if (failure) throw new CodedError(failure.code, `${vm}: ${failure.detail}`);
-    return point?.details?.['host'] === host;
-  });
+  return {
+    located: unstarted.filter(({ vm }) => points.get(vm)?.point?.details?.['host'] === host),
+    unreadable: [...points].flatMap(([vm, { failure }]) => (!failure ? [] : {
+      vm, isDown: true,
+      reason: `its recovery is unfinished, and its point could not be read (${failure.detail}); `
+        + `use \`novacron recover ${vm}\``,
+    })),
+  };
 }
 
 export async function planForHost(
@@ -125,13 +138,14 @@ export async function planForHost(
   const { taken = [], left = [] } = Object.groupBy(
     await readStranded(cluster, context.world.now(), { host }),
     ({ action, desired }) => (action === 'recover' && desired === 'running' ? 'taken' : 'left'));
+  const { located, unreadable } = await halfRecovered(context, host, from);
   return {
-    plans: plansOf([...await halfRecovered(context, host),
+    plans: plansOf([...located,
       ...taken.map(({ vm, repository }) => ({ vm, repository: from ?? repository ?? '' }))]),
-    leftOut: left.map((one) => ({
+    leftOut: [...unreadable, ...left.map((one) => ({
       vm: one.vm, isDown: one.desired === 'running',
       reason: `${one.action === 'recover' ? 'it was stopped' : prospectText(one)}; ${
         one.action === 'wait' ? `it waits for ${host}` : `use \`${commandFor(one)}\``}`,
-    })),
+    }))],
   };
 }

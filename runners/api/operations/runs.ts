@@ -1,4 +1,6 @@
 /** Listing, following and cancelling long operations. */
+import { Readable } from 'node:stream';
+import type { WorkflowExecutionInfo } from '@temporalio/client';
 import { streamSSE } from 'hono/streaming';
 import { z } from 'zod';
 import { change, operationView, runningOperation } from '../../../contracts/api/resources.ts';
@@ -13,6 +15,8 @@ import { findRun, idOfRun, memoOf, viewOfRun } from '../workflow-runs.ts';
 
 const pollEveryMs = 500;
 const listedCountMax = 200;
+/** A project's runs may come after many of other projects. */
+const searchedCountMax = 10_000;
 
 const read = async (call: Call, id: string): Promise<OperationView> =>
   operationView.parse(await viewOfRun(call, await findRun(call.backend, id)));
@@ -38,17 +42,18 @@ async function watch(call: Call, id: string): Promise<Response> {
 }
 
 async function listRunning({ backend, may }: Call) {
-  const runs = [];
-  const query = "ExecutionStatus = 'Running'";
-  for await (const run of (await backend.temporal()).workflow.list({ query })) {
-    if (!onlyReads(run.type)) runs.push(run);
-    if (runs.length === listedCountMax) break;
-  }
-  const all = await Promise.all(runs.map(async (run) => ({
-    id: idOfRun(run), kind: run.type, workflowId: run.workflowId, actor: memoOf(run).actor,
-    startedAtMs: run.startTime.getTime(), ...await subjectOfRun(backend, run),
-  })));
-  return { running: all.filter(({ project }) => may(project)) };
+  const runs = (await backend.temporal()).workflow.list({ query: "ExecutionStatus = 'Running'" });
+  const shown = async (run: WorkflowExecutionInfo) => {
+    if (onlyReads(run.type)) return [];
+    const subject = await subjectOfRun(backend, run);
+    return !may(subject.project) ? [] : [{
+      id: idOfRun(run), kind: run.type, workflowId: run.workflowId, actor: memoOf(run).actor,
+      startedAtMs: run.startTime.getTime(), ...subject,
+    }];
+  };
+  const running = await Readable.from(runs).take(searchedCountMax)
+    .flatMap(shown, { concurrency: 16 }).take(listedCountMax).toArray();
+  return { running };
 }
 
 /** Migrations, drills and the like have their own operations, with their own rights. */

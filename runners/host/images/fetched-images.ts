@@ -20,6 +20,7 @@ const fetchedImage = z.object({
   /** Of the file as it was fetched. */
   identity: z.string().nullable(),
   usedAtMs: z.number(),
+  isUpload: z.boolean().optional(),
 });
 type FetchedImage = z.infer<typeof fetchedImage>;
 
@@ -44,6 +45,13 @@ export async function noteFetched(
   const identity = origin && await identityOf(path);
   await save(config, { path, origin, identity, usedAtMs: Date.now() });
 }
+
+/** An upload cannot resume, so the file that a killed runner leaves is soon removed. */
+export const noteUpload = (config: Config, path: string): Promise<void> =>
+  save(config, { path, origin: null, identity: null, usedAtMs: Date.now(), isUpload: true });
+
+/** Longer than the checks of a large image take after its last write. */
+const uploadIdleMsMax = 6 * 3_600_000;
 
 /** Where qcow2, VMDK and VHD keep the name of their parent, and more than a spec has. */
 const headBytes = 64 * 1024;
@@ -90,7 +98,9 @@ async function sweepOne(sweep: ImageSweep, image: FetchedImage, nowMs: number): 
   if (origin !== null && await isUsed(sweep, path)) {
     return save(config, { ...image, usedAtMs: nowMs });
   }
-  if (nowMs - image.usedAtMs < (config.fetchedImageDays ?? Infinity) * 86_400_000) return;
+  const keptUntilMs = image.isUpload ? (await lstat(path)).mtimeMs + uploadIdleMsMax
+    : image.usedAtMs + (config.fetchedImageDays ?? Infinity) * 86_400_000;
+  if (nowMs < keptUntilMs) return;
   const isKept = origin !== null && (await hasDependent(path, config.imageDirectories)
     || !await sweep.isHeldBy(origin.host as HostName, path, origin.etag));
   // The checks took time, in which a VM may have been created or the file replaced.

@@ -7,7 +7,7 @@ import { CodedError } from '../../../contracts/failures.ts';
 import { mib } from '../../../contracts/units.ts';
 import { encodeLine } from '../../../lib/rpc/exchange.ts';
 import type { HostContext } from '../host-context.ts';
-import { noteFetched } from './fetched-images.ts';
+import { noteUpload } from './fetched-images.ts';
 
 const idleMsMax = 120_000;
 
@@ -39,8 +39,7 @@ export async function changeImages(
   socket.once('close', () => left.abort());
   return storeImage(directory, { ...request, signal: left.signal }, async (partial) => {
     if (request.sizeBytes > await freeBytes(directory)) throw full(directory);
-    // The sweep of fetched images removes it if this runner is killed.
-    await noteFetched(config, partial, null);
+    await noteUpload(config, partial);
     socket.write(encodeLine({ version: 1, ok: true }));
     // Only a socket that is read notices that its peer has left.
     await writeWithinSpace(receive(socket, request.sizeBytes), partial, left.signal)
