@@ -21,6 +21,7 @@ import { hostName, vmName } from '../../contracts/identity.ts';
 const main = new URL('../../cli/main.ts', import.meta.url).pathname;
 /** A start of node takes 0.5 s here, ten times that on a machine with other work. */
 const testMsMax = 120_000;
+const { PATH, NODE_COMPILE_CACHE } = process.env;
 const silent = pino({ level: 'silent' });
 let dir: string;
 let ledger: LocalLedger;
@@ -30,7 +31,7 @@ let config: string;
 interface Run { code: number; stdout: string; stderr: string; last: Record<string, unknown> }
 const run = (...argv: string[]): Promise<Run> => new Promise((resolve) => {
   execFile(process.execPath, [main, ...argv], {
-    env: { PATH: process.env['PATH'], HOME: dir, NOVACRON_CONFIG: config },
+    env: { PATH, NODE_COMPILE_CACHE, HOME: dir, NOVACRON_CONFIG: config },
   }, (error, stdout, stderr) => {
     let last: Record<string, unknown> = {};
     try {

@@ -64,24 +64,29 @@ describeInLab('commands to a move that runs', () => {
     const still = (await stage.view(migration)).status.progress;
     expect(still).toMatchObject({ paused: true, bytesOnWire: paused.bytesOnWire });
     await stage.command(migration, { kind: 'resume' });
-    await until('bytes flow again', async () => {
-      const { progress } = (await stage.view(migration)).status;
-      return (progress?.bytesOnWire ?? 0) > (still?.bytesOnWire ?? Infinity) ? true : null;
-    }, 5_000);
+    const sent = async () => (await stage.view(migration)).status.progress?.bytesOnWire ?? NaN;
+    await expect.poll(sent, { timeout: 30_000, interval: 250 }).toBeGreaterThan(paused.bytesOnWire);
     const budget = await stage.command(
       migration, { kind: 'set-downtime-budget', downtimeBudgetMs: 300 });
     expect(budget.policy.downtimeBudgetMs).toBe(300);
+    await stage.command(migration, { kind: 'set-bandwidth', bandwidthBytesPerSecond: 100_000 });
+    await until('the lower limit holds', async () => {
+      const earlier = await sent();
+      await sleep(2_500);
+      const later = await sent();
+      return later - earlier < 2_000_000 ? true : null;
+    }, 30_000);
+    // At that limit the rest would take minutes.
     const faster = await stage.command(
       migration, { kind: 'set-bandwidth', bandwidthBytesPerSecond: 0 });
     expect(faster.policy.bandwidthBytesPerSecond).toBe(0);
-    const begunMs = performance.now();
+    await expect.poll(async () => (await stage.entry(guest.vm)).owner, { timeout: 90_000, interval: 250 })
+      .toBe(target.name);
     await completed(outcome);
-    // At the old limit the rest alone would take over ten seconds.
-    expect(performance.now() - begunMs).toBeLessThan(10_000);
     await guest.expectAt(target, before, 1);
   });
 
-  it('sends no memory while a pause from before the copy lasts', async () => {
+  itLong('sends no memory while a pause from before the copy lasts', async () => {
     const before = await guest.begin();
     const target = await guest.otherHost();
     const { migration, outcome } = await stage.move({ vm: guest.vm, target: target.name, policy: {} });

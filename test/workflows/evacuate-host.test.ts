@@ -54,6 +54,9 @@ describe.skipIf(bench.env === null)('evacuateHost', () => {
   const begunOrder = (): string[] => centre.switched;
   const moving = (count: number): Promise<void> =>
     expect.poll(() => centre.sessions.size, { timeout: 10_000 }).toBe(count);
+  const endCopies = () => {
+    for (const copying of [centre, ...centre.sessions.values()]) copying.copyMs = 50;
+  };
   const expectEmpty = async (all: readonly VmName[]): Promise<void> => {
     for (const vm of all) {
       expect(centre.whereRuns(vm), vm).toHaveLength(1);
@@ -180,7 +183,7 @@ describe.skipIf(bench.env === null)('evacuateHost', () => {
 
   it('waits for a move of somebody else, and takes a cancel of theirs as their wish', async () => {
     const [theirs, kept] = await vms(2);
-    centre.copyMs = 1_000;
+    centre.copyMs = 60_000;
     await startMigration(env.client, {
       version: 1, vm: theirs!, target: hostC, request: requestId('own'), policy: defaultPolicy });
     await moving(1);
@@ -188,6 +191,8 @@ describe.skipIf(bench.env === null)('evacuateHost', () => {
     await moving(2);
     await commandMigration(env.client, migrationId(kept!, requestId('r.1')),
       { kind: 'cancel', by: 'ada' });
+    await moving(1);
+    endCopies();
     expect(await handle.result()).toMatchObject({ kind: 'partial', movedCount: 0,
       skipped: [{ vm: kept, failure: { code: 'migration/cancelled', detail: 'by ada' } }] });
     expect((await evacuationStatus(env.client, hostA)).rows)
@@ -196,12 +201,13 @@ describe.skipIf(bench.env === null)('evacuateHost', () => {
 
   it('joins the same request and refuses another one with the one that runs', async () => {
     await vms(1);
-    centre.copyMs = 1_000;
+    centre.copyMs = 60_000;
     const first = await startEvacuation(env.client, input());
     await moving(1);
     expect((await startEvacuation(env.client, input())).joined).toBe(true);
     expect(await failureCodeOf(startEvacuation(env.client, input({}, 'other'))))
       .toBe('evacuation/open');
+    endCopies();
     expect(await first.handle.result()).toMatchObject({ kind: 'completed' });
     expect(await failureCodeOf(commandEvacuation(env.client, hostB, { kind: 'pause' })))
       .toBe('evacuation/unknown');
@@ -209,11 +215,12 @@ describe.skipIf(bench.env === null)('evacuateHost', () => {
 
   it('goes on where a terminated one stopped, whose moves end by themselves', async () => {
     const all = await vms(4);
-    centre.copyMs = 700;
+    centre.copyMs = 60_000;
     const first = await startEvacuation(env.client, input({ concurrency: 2 }));
     await moving(2);
     await first.handle.terminate('the test');
     const again = await startEvacuation(env.client, input({ concurrency: 2 }));
+    endCopies();
     expect(await again.handle.result()).toMatchObject({ kind: 'completed' });
     await expectEmpty(all);
     expect(centre.switched.toSorted(), 'no VM went over twice').toEqual(all.toSorted());
