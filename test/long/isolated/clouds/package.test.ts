@@ -22,7 +22,7 @@ describeInLab('clouds from the package', () => {
     });
     const { config } = await server.whenReady();
     const { region } = config as CloudConfig;
-    await h1.run(`install -D /dev/stdin /etc/novacron/clouds/${provider}.${region}.json`,
+    await h1.run(`mkdir -p /etc/novacron/clouds; cat > /etc/novacron/clouds/${provider}.${region}.json`,
       JSON.stringify(config).replaceAll(tier.media, '/media'));
     return `${provider}:${region}`;
   }
