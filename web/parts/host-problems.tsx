@@ -7,7 +7,7 @@ const shownCountMax = 8;
 /** Those of the host `first` come first. */
 export function HostProblems({ hosts, first }: { hosts: readonly Host[]; first?: string | null }) {
   const all = hosts.toSorted((a, b) => Number(b.host === first) - Number(a.host === first))
-    .flatMap(({ host, problems = [] }) => problems.map((one) => ({ host, ...one })));
+    .flatMap(({ host, problems }) => problems.map((one) => ({ host, ...one })));
   return (
     <>
       {all.slice(0, shownCountMax).map(({ host, check, problem }) => (
