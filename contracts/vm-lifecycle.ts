@@ -253,7 +253,14 @@ export interface LifecycleHostActivities {
     readonly warnings?: readonly FailureReport[];
   }>;
   /** Power button, then after `graceMs` the end of its VMM. A stopped VM is not an error. */
-  stopVm(input: VmStep & { readonly graceMs: number }): Promise<void>;
+  stopVm(input: StopStep): Promise<Stopped | void>;
   /** Removes the files if the VM is deleted or has another owner. Idempotent. */
   destroyVmFiles(input: VmStep): Promise<void>;
+}
+
+export type StopStep = VmStep & { readonly graceMs: number };
+
+export interface Stopped {
+  /** Set if the power was cut after a grace period. Runners before 0.3.0 do not report that. */
+  readonly warnings?: readonly FailureReport[];
 }

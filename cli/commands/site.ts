@@ -12,7 +12,7 @@ import { readInputFile } from '../../lib/input-file.ts';
 import type { Context } from '../context.ts';
 import { exitCodeOfFailure, exitCodes } from '../exit-codes.ts';
 import { unaudited } from '../offer.ts';
-import { done, failureLines, table, type CommandResult } from '../output.ts';
+import { done, failureLines, table, warningLines, type CommandResult } from '../output.ts';
 import { siteProof, siteProofLine, type SiteProof } from '../site-proof.ts';
 import { addSiteFailoverCommand } from './host-failover.ts';
 import { siteStatus } from './site-status.ts';
@@ -47,6 +47,7 @@ function failback(site: string, { rows, failure }: FailbackOutcome): CommandResu
       ...(rows.length === 0 ? failure === null ? [`no VM of site ${site} is here`] : []
         : table(['VM', 'RESULT'], rows.map((row) => [row.vm, row.failure === null
           ? `stopped; ${site} may start it` : `${row.failure.code}: ${row.failure.detail}`]))),
+      ...rows.flatMap(({ warnings }) => warningLines(warnings)),
       ...rows.flatMap(({ vm, warning }) => (warning === undefined ? []
         : [`warning: the files of ${vm} remain: ${warning.code}: ${warning.detail}`])),
     ],

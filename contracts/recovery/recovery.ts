@@ -133,7 +133,11 @@ export interface HandOverVmsInput extends RunOptions {
 }
 export interface HandoverOutcome {
   readonly version: 1;
-  readonly rows: readonly { readonly vm: VmName; readonly failure: FailureReport | null }[];
+  readonly rows: readonly {
+    readonly vm: VmName;
+    readonly failure: FailureReport | null;
+    readonly warnings?: readonly FailureReport[];
+  }[];
   readonly failure: FailureReport | null;
 }
 

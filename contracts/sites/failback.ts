@@ -22,6 +22,8 @@ export interface FailbackRow {
   readonly failure: FailureReport | null;
   /** Set if its files could not be removed; the host's runner does that when it next starts. */
   readonly warning?: FailureReport;
+  /** Set if its power was cut. */
+  readonly warnings?: readonly FailureReport[];
 }
 export interface FailbackOutcome {
   readonly version: 1;

@@ -34,8 +34,9 @@ export function lifecycleSteps(
       return started;
     },
     stopVm: async (step) => {
-      await vms.stopVm(step);
+      const stopped = await vms.stopVm(step);
       ownership.noteStopped(step.vm);
+      return stopped;
     },
     destroyVmFiles: (step) => vms.destroyVmFiles(step),
   };

@@ -40,6 +40,7 @@ import { IsolatedSegments } from './isolated-segments.ts';
 import { previousLog } from './log-rotation.ts';
 import { MonitorConnections } from './monitor-connections.ts';
 import { askGuestAgent, type AgentOptions } from './qmp/guest-agent.ts';
+import { pressPowerButton } from './qmp/power-button.ts';
 import { removeTap, tapName } from './tap.ts';
 import { releaseVcpus } from './vcpu-throttle.ts';
 import { VmCreation, type CreationOptions } from './vm-creation.ts';
@@ -384,10 +385,9 @@ export class Hypervisor {
     if (graceMs > 0) {
       try {
         const monitor = await this.monitor(vm);
-        if (await this.#watcher?.powerOff(vm, monitor, graceMs) !== true) {
-          await monitor.qmp.execute('system_powerdown');
-        }
-        await awaitReaped(this.paths(vm), guard, graceMs);
+        const untilOff = () => awaitReaped(this.paths(vm), guard, graceMs);
+        if (await this.#watcher?.powerOff(vm, monitor, graceMs)) await untilOff();
+        else await pressPowerButton(monitor.qmp, untilOff);
         await this.#afterExit(vm);
         return { byGuest: true };
       } catch (error) {

@@ -22,7 +22,7 @@ describeWith('import and export', [...missingForLab(), ...missingPrograms('grub-
     expect(await lab.untilRedis('198.18.1.10', 'PING')).toBe('+PONG');
 
     await lab.client.vms.edit('appliance', { 'disks.disk0.size': '200M' });
-    await lab.client.vms.stop('appliance', { grace: 0 });
+    expect(await lab.ok('vm', 'stop', 'appliance', '--grace', '1ms')).toContain('warning: vm/power-cut');
     await lab.client.vms.export('appliance', lab.file('out'));
     expect(readdirSync(lab.file('out'))).toEqual(['appliance.xml', 'disk0.qcow2', 'disk1.raw']);
     expect(await runCommand(['qemu-img', 'info', lab.file('out/disk0.qcow2')])).toContain('200 MiB');

@@ -25,7 +25,8 @@ import { codedFailure, failureOf, ReportedFailure } from '../failure-of.ts';
 import type { MigrationRun } from '../migration/migration-run.ts';
 import { patches } from '../patches.ts';
 import { alreadyOnTarget, unknownStats } from '../policy/outcome.ts';
-import { restoreSteps, stopSteps } from '../step-options.ts';
+import { restoreSteps } from '../step-options.ts';
+import { shutDown } from '../vm/shut-down.ts';
 import { claim, confirmSource } from './claims.ts';
 import { DiskRounds } from './copy-rounds.ts';
 import { releaseSource, undoAbandoned, undoMove } from './end-move.ts';
@@ -74,7 +75,7 @@ class CloudMigration {
       run.enter('copy-disk', null);
       await rounds.copyLive();
       const stoppedAtMs = Date.now();
-      await this.#stopSource();
+      const stopWarnings = await this.#stopSource();
       const point = await rounds.copyLast();
       const { plan } = guest;
       const source = await this.#confirmSource();
@@ -95,7 +96,7 @@ class CloudMigration {
       const { count, changedBytes, bytesSent } = rounds;
       return {
         ...run.names, kind: 'completed', source: asHost(plan.from), digest: '',
-        warnings: [...warnings, ...run.leftBehind],
+        warnings: [...stopWarnings, ...warnings, ...run.leftBehind],
         epochBefore: this.#epochBefore, epochAfter: this.#moving!.epoch,
         figures: {
           ...unknownStats, totalMs, downtimeMs, rounds: count, bytesOnWire: bytesSent,
@@ -166,7 +167,7 @@ class CloudMigration {
     return plan;
   }
 
-  async #stopSource(): Promise<void> {
+  async #stopSource(): Promise<readonly FailureReport[]> {
     const run = this.#run;
     await run.interruptible(async () => run.enter('switchover', 'the shutdown of the guest'));
     const { cloud } = this.#moving!;
@@ -176,9 +177,9 @@ class CloudMigration {
     await this.#record(
       { kind: 'cloud-stop', ...this.#ofMove, ...(isSourceMarked && { isSourceMarked }) });
     const { vm, epoch, owner } = this.#moving!;
-    await (cloud === undefined
-      ? stopSteps(owner!, graceMs).stopVm({ version: 1, vm, epoch, graceMs })
-      : cloudSteps.stopInstance({ cloud: cloud.cloud, instance: cloud.instance }));
+    if (cloud === undefined) return (await shutDown(owner!, { vm, epoch, graceMs })).warnings ?? [];
+    await cloudSteps.stopInstance({ cloud: cloud.cloud, instance: cloud.instance });
+    return [];
   }
 
   /** Without a source, going on could make a second copy, and undoing could delete the only one. */

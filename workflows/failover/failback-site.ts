@@ -7,10 +7,12 @@ import { endByRows } from '../../contracts/run-end.ts';
 import type {
   FailbackOutcome, FailbackRow, FailbackSiteInput, ReturningVm,
 } from '../../contracts/sites/failback.ts';
+import type { Stopped } from '../../contracts/vm-lifecycle.ts';
 import { parseFailbackSiteInput } from '../../contracts/workflow-input.ts';
 import { failureOf } from '../failure-of.ts';
 import { runPublic } from '../public-workflow.ts';
-import { controlSteps, failoverSteps, hostSteps, stopSteps, surveySteps } from '../step-options.ts';
+import { controlSteps, failoverSteps, hostSteps, surveySteps } from '../step-options.ts';
+import { shutDown } from '../vm/shut-down.ts';
 
 /** Guests that shut down at a time. */
 const concurrency = 4;
@@ -42,21 +44,22 @@ async function failBack(input: FailbackSiteInput): Promise<FailbackOutcome> {
 async function returnOne(
   { vm, epoch, host }: ReturningVm, { site, graceMs }: FailbackSiteInput,
 ): Promise<FailbackRow> {
+  let stopped: Stopped = {};
   try {
     if (host !== null) {
       await controlSteps.desire({ vm, desired: 'stopped' });
-      await stopSteps(host, graceMs).stopVm({ version: 1, vm, epoch, graceMs })
-        .catch((error: unknown) => {
-          // A host that is gone stops it when its lease expires, and the ledger waits for that.
-          if (failureOf(error).code !== 'host/unreachable') throw error;
-        });
+      stopped = await shutDown(host, { vm, epoch, graceMs }).catch((error: unknown) => {
+        // A host that is gone stops it when its lease expires, and the ledger waits for that.
+        if (failureOf(error).code !== 'host/unreachable') throw error;
+        return {};
+      });
     }
     await failoverSteps.offerVm({ vm, epoch, to: site });
   } catch (error) {
-    return { vm, failure: failureOf(error) };
+    return { vm, failure: failureOf(error), ...stopped };
   }
   if (host === null) return { vm, failure: null };
   return hostSteps(host).destroyVmFiles({ version: 1, vm, epoch }).then(
-    () => ({ vm, failure: null }),
-    (error: unknown) => ({ vm, failure: null, warning: failureOf(error) }));
+    () => ({ vm, failure: null, ...stopped }),
+    (error: unknown) => ({ vm, failure: null, ...stopped, warning: failureOf(error) }));
 }

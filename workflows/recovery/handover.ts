@@ -4,7 +4,6 @@
  * one included. A repeated run continues where one stopped.
  */
 import { setWorkflowOptions } from '@temporalio/workflow';
-import type { FailureReport } from '../../contracts/failures.ts';
 import type { VmName } from '../../contracts/identity.ts';
 import { bootGroups, type PlanVm } from '../../contracts/recovery/plan.ts';
 import { parseHandOverVmsInput } from '../../contracts/recovery/recovery-input.ts';
@@ -16,7 +15,8 @@ import { isLargePlan, partRunner, runPart } from './plan-parts.ts';
 import type { PartInput, PartItem, PartOutcome } from './plan-parts.ts';
 import { pointSteps } from './protection-steps.ts';
 import { runPublic } from '../public-workflow.ts';
-import { controlSteps, stopSteps } from '../step-options.ts';
+import { controlSteps } from '../step-options.ts';
+import { shutDown } from '../vm/shut-down.ts';
 import { recoveryHostSteps, recoverySteps } from './recovery-steps.ts';
 
 /** Workflow `handOverVms`, id `handover/<plan>`. */
@@ -26,16 +26,16 @@ export function handOverVms(raw: unknown): Promise<HandoverOutcome> {
 setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, handOverVms);
 
 async function run({ plan, graceMs }: HandOverVmsInput): Promise<HandoverOutcome> {
-  const rows: { vm: VmName; failure: FailureReport | null }[] = [];
+  const rows: PartItem['row'][] = [];
   try {
     const { ceded } = await recoverySteps.checkHandover({ plan });
     if (isLargePlan(plan)) return await handOverInParts({ plan, graceMs }, ceded);
     await Promise.all(
       plan.vms.filter(({ name }) => !ceded.includes(name)).map(({ name }) => tryPoint(name)));
     for (const group of bootGroups(plan).toReversed()) {
-      rows.push(...await Promise.all(group.map(async ({ name: vm }) => ({
-        vm, failure: await handOver(vm, graceMs, ceded.includes(vm)).then(() => null, failureOf),
-      }))));
+      const items = itemsOf(group, ceded);
+      await steps.stop(items, graceMs);
+      rows.push(...items.map(({ row }) => row));
       if (rows.some(({ failure }) => failure !== null)) break;
     }
     return { version: 1, rows, failure: null };
@@ -51,12 +51,14 @@ async function tryPoint(vm: VmName): Promise<void> {
 }
 
 type Items = readonly (PartItem & { readonly isCeded: boolean })[];
+const itemsOf = (vms: readonly PlanVm[], ceded: readonly VmName[]): Items =>
+  vms.map(({ name: vm }) => ({ row: { vm, failure: null }, isCeded: ceded.includes(vm) }));
 const steps = {
   check: async (items: Items, _: null) => {
     await forEachRow(items, ({ row }) => tryPoint(row.vm));
   },
   stop: async (items: Items, graceMs: number) => {
-    await forEachRow(items, ({ row, isCeded }) => handOver(row.vm, graceMs, isCeded));
+    await forEachRow(items, (item) => handOver(item, graceMs));
   },
 };
 
@@ -70,14 +72,12 @@ async function handOverInParts(
   { plan, graceMs }: HandOverVmsInput, ceded: readonly VmName[],
 ): Promise<HandoverOutcome> {
   const inParts = partRunner<typeof steps>('handOverPart');
-  const itemsOf = (vms: readonly PlanVm[]): Items =>
-    vms.map(({ name: vm }) => ({ row: { vm, failure: null }, isCeded: ceded.includes(vm) }));
-  const checked = itemsOf(plan.vms).filter(({ isCeded }) => !isCeded);
+  const checked = itemsOf(plan.vms, ceded).filter(({ isCeded }) => !isCeded);
   await inParts('check', checked, null);
   const [failure = null] = checked.flatMap(({ row }) => row.failure ?? []);
   const rows: PartItem['row'][] = [];
   for (const group of failure === null ? bootGroups(plan).toReversed() : []) {
-    const items = itemsOf(group);
+    const items = itemsOf(group, ceded);
     await inParts('stop', items, graceMs);
     rows.push(...items.map(({ row }) => row));
     if (items.some(({ row }) => row.failure !== null)) break;
@@ -85,10 +85,11 @@ async function handOverInParts(
   return { version: 1, rows, failure };
 }
 
-async function handOver(vm: VmName, graceMs: number, isCeded: boolean): Promise<void> {
+async function handOver({ row, isCeded }: Items[number], graceMs: number): Promise<void> {
+  const { vm } = row;
   const { host, epoch } = await controlSteps.desire({ vm, desired: 'stopped' });
   if (!isCeded) {
-    await stopSteps(host, graceMs).stopVm({ version: 1, vm, epoch, graceMs });
+    Object.assign(row, await shutDown(host, { vm, epoch, graceMs }));
     await pointSteps(host).takePoint({ vm, freeze: false });
   }
   await recoveryHostSteps(host).releaseVm({ vm });

@@ -63,7 +63,7 @@ async function create(input: CreateVmInput): Promise<LifecycleOutcome> {
       const moved = await burstNewVm(vm, spec.placement.burst);
       return { ...created, ...moved, runState: 'running', incarnation: null };
     }
-    undo.push('stopVm', () => hostSteps(host).stopVm({ ...step, graceMs: 0 }));
+    undo.push('stopVm', async () => void await hostSteps(host).stopVm({ ...step, graceMs: 0 }));
     undo.push('desire stopped', async () => {
       await controlSteps.desire({ vm, desired: 'stopped' });
     });

@@ -12,10 +12,11 @@ import {
 import { withFollowedNames } from '../dns/follow-names.ts';
 import { codedFailure } from '../failure-of.ts';
 import { runPublic } from '../public-workflow.ts';
-import { controlSteps, creationSteps, hostSteps, stopSteps } from '../step-options.ts';
+import { controlSteps, creationSteps, hostSteps } from '../step-options.ts';
 import { addedImages, findImages } from './find-images.ts';
 import { LifecycleRun, type Reached } from './lifecycle-run.ts';
 import { inspectImages } from './resolve-spec.ts';
+import { shutDown } from './shut-down.ts';
 
 /** Workflow `editVm`, id `edit/<vm>/<request>`. A refused edit changes nothing. */
 export function editVm(raw: unknown): Promise<LifecycleOutcome> {
@@ -48,9 +49,10 @@ export async function whileStopped(
   const { host, epoch } = await controlSteps.desire({ vm, desired: 'stopped' });
   run.undo.push('start', async () => void await start());
   run.enter('stop', host);
-  await stopSteps(host, graceMs).stopVm({ version: 1, vm, epoch, graceMs });
+  const { warnings } = await shutDown(host, { vm, epoch, graceMs });
   await work?.({ host, epoch });
-  return start();
+  const started = await start();
+  return warnings ? { ...started, warnings: [...warnings, ...started.warnings ?? []] } : started;
 }
 
 async function edit(input: EditVmInput): Promise<LifecycleOutcome> {

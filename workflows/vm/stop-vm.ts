@@ -4,9 +4,10 @@ import { lifecycleRunEnd } from '../../contracts/run-end.ts';
 import type { LifecycleOutcome, StopVmInput } from '../../contracts/vm-lifecycle.ts';
 import { parseStopVmInput } from '../../contracts/workflow-input.ts';
 import { runPublic } from '../public-workflow.ts';
-import { controlSteps, stopSteps } from '../step-options.ts';
+import { controlSteps } from '../step-options.ts';
 import { runOnEdge } from './edge-command.ts';
 import { LifecycleRun } from './lifecycle-run.ts';
+import { shutDown } from './shut-down.ts';
 
 /**
  * Workflow `stopVm`, id `stop/<vm>/<request>`. It has no compensations: the desired state stays in
@@ -26,7 +27,7 @@ async function stop({ vm, graceMs }: StopVmInput): Promise<LifecycleOutcome> {
     // The VM may have migrated since it was located.
     const { host, epoch } = await controlSteps.desire({ vm, desired: 'stopped' });
     run.enter('stop', host);
-    await stopSteps(host, graceMs).stopVm({ version: 1, vm, epoch, graceMs });
-    return { host, runState: 'stopped', epoch, incarnation: null };
+    const stopped = await shutDown(host, { vm, epoch, graceMs });
+    return { host, runState: 'stopped', epoch, incarnation: null, ...stopped };
   });
 }

@@ -162,7 +162,8 @@ async function handOver(
     exitCode: result.exitCode === exitCodes.ok || outcome.rows.length === 0
       ? result.exitCode : exitCodes.vmDown,
     lines: [...(released.length === 0 ? [] : [`released ${released.join(', ')}; start `
-      + `them at any site with \`novacron recover ${file}\``]), ...result.lines],
+      + `them at any site with \`novacron recover ${file}\``]),
+    ...outcome.rows.flatMap(({ warnings }) => warningLines(warnings)), ...result.lines],
   };
 }
 

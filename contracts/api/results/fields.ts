@@ -24,5 +24,6 @@ export const listOf = <Shape extends z.ZodRawShape>(
   id: string, shape: Shape,
 ): z.ZodArray<z.ZodObject<Shape>> => z.array(named(id, shape));
 
-export const vmResults =
-  listOf('VmResult', { vm: text, failure: failure.nullable(), warning: failure.optional() });
+export const vmResults = listOf('VmResult', {
+  vm: text, failure: failure.nullable(), warning: failure.optional(), warnings: failures.optional(),
+});

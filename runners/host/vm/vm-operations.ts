@@ -13,7 +13,7 @@ import {
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import { localDisks, type VmRunState } from '../../../contracts/runner.ts';
 import type {
-  CreatedFiles, LifecycleHostActivities, VmStep,
+  CreatedFiles, LifecycleHostActivities, Stopped, VmStep,
 } from '../../../contracts/vm-lifecycle.ts';
 import { withdrawPermit } from '../../edge/boot-permit.ts';
 import { disconnectedPath } from '../../hypervisor/disk/restore-record.ts';
@@ -250,17 +250,21 @@ export class VmOperations {
     return { runState: 'running', incarnation: running, epoch };
   }
 
-  async stopVm(step: Step<'stopVm'>): Promise<void> {
+  async stopVm(step: Step<'stopVm'>): Promise<Stopped> {
+    const { vm, graceMs } = step;
+    const { hypervisor } = this.#context;
     // A VM has no VMM before it is created, and its copy may hold the mutex for hours.
-    const { creations } = this;
-    if (creations.has(step.vm) && await this.#context.hypervisor.vmmPid(step.vm) === null) return;
-    return this.#turns.take(step.vm, async () => {
-      if (await this.#isForNamesake(step)) return;
-      await withdrawPermit(this.#context.hypervisor.paths(step.vm));
-      await this.#context.hypervisor.stopVm({ vm: step.vm, graceMs: step.graceMs });
+    if (this.creations.has(vm) && await hypervisor.vmmPid(vm) === null) return {};
+    return this.#turns.take(vm, async () => {
+      if (await this.#isForNamesake(step)) return {};
+      await withdrawPermit(hypervisor.paths(vm));
+      const { byGuest } = await hypervisor.stopVm({ vm, graceMs });
       // A recovery may have failed before it made the files.
-      if ((await this.#context.hypervisor.look(step.vm)).runState === 'absent') return;
-      await (await this.#context.gatesOf(step.vm)).closeNics();
+      if ((await hypervisor.look(vm)).runState === 'absent') return {};
+      await (await this.#context.gatesOf(vm)).closeNics();
+      if (byGuest || graceMs === 0) return {};
+      return { warnings: [failureReport('vm/power-cut', `${vm} did not shut down within `
+        + `${graceMs / 1_000} s, so its power was cut; what it had not written to disk is lost`)] };
     });
   }
 

@@ -108,7 +108,7 @@ describeInLab('protection and recovery options', () => {
     expect(early.state).toBe('unchanged');
     expect(early.reused?.changedBytes).toBeGreaterThan(3 * mib);
     await setState('last');
-    await away.run('handover', plan);
+    expect(await away.run('handover', plan, '--grace', '1ms')).toMatchObject({ vms: [{ warnings: [{ code: 'vm/power-cut' }] }] });
     const { vms: [late] } = await home.run<Rows>('recover', plan);
     expect(late.state).toBe('healthy');
     expect(late.reused?.changedBytes).toBeLessThan(mib);

@@ -21,6 +21,7 @@ import type { Repository } from '../../../../lib/repository/repository.ts';
 import { isRenewal } from '../../../../lib/repository/succession.ts';
 import { onMachine } from '../../../../lib/repository/usability.ts';
 import type { DiskWatcher } from '../../../hypervisor/hypervisor.ts';
+import { pressPowerButton } from '../../../hypervisor/qmp/power-button.ts';
 import { statusReply } from '../../../hypervisor/qmp/replies.ts';
 import type { VmMonitor } from '../../../hypervisor/vm-monitor.ts';
 import type { HostGates } from '../../fencing/vm-gates.ts';
@@ -368,8 +369,8 @@ export class HostReplication implements DiskWatcher {
     // An earlier runner may have died at this step.
     if (!replicator.isActive && !await isShutDown()) return false;
     await qmp.execute('set-action', { arguments: { shutdown: 'pause' } });
-    await qmp.execute('system_powerdown');
-    if (await pollUntil(isShutDown, { timeoutMs: graceMs, intervalMs: 50 }) === null) {
+    const untilOff = () => pollUntil(isShutDown, { timeoutMs: graceMs, intervalMs: 50 });
+    if (await pressPowerButton(qmp, untilOff) === null) {
       throw new CodedError('vmm/timeout', `the guest is still running after ${graceMs} ms`);
     }
     const point = await unlessAborted(

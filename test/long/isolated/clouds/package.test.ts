@@ -41,7 +41,10 @@ describeInLab('clouds from the package', () => {
   it('moves a VM through all three providers and home, with no further installation', async () => {
     const clouds = await Promise.all(['aws', 'azure', 'gcp'].map(addCloud));
     for (const to of [...clouds, 'h1']) {
-      expect(await h1.novacron(`migrate db --to ${to} --trust-guest --health-text tick --watch`)).toMatchObject({ outcome: 'completed', target: to });
+      const moved = await h1.novacron(`migrate db --to ${to} --trust-guest --health-text tick --watch`);
+      expect(moved).toMatchObject({ outcome: 'completed', target: to });
+      // The first shutdown begins while the guest still boots.
+      expect(moved).not.toHaveProperty('warnings');
     }
     for (const cloud of clouds) expect(await h1.novacron(`cloud sweep ${cloud} --dry-run`)).toMatchObject({ runs: [] });
   }, 1_200_000);
