@@ -24,7 +24,7 @@ const imagePath = z
   .refine((path) => !path.split('/').includes('..'), 'must not contain ..');
 
 /**
- * A disk on a volume server (docs/operations/storage.md). It survives the loss of the VM's host,
+ * A disk on a volume server (docs/operations/shared-volumes.md). It outlives the VM's host,
  * and a migration copies none of its blocks.
  */
 export const sharedVolume = z.strictObject({

@@ -69,6 +69,12 @@ describe('the manual', () => {
     expect(untestedRows(read('SECURITY.md'))).toEqual([]);
   });
 
+  it('names an existing test for each daily task that claims one', () => {
+    const claims = read('docs/testing/web.md').replaceAll('](../../', '](').replaceAll(/^.*\| None \|$/gm, '');
+    expect(rowsOf(claims)).not.toEqual([]);
+    expect(untestedRows(claims)).toEqual([]);
+  });
+
   it('has no broken link or anchor', () => {
     expect(pages.flatMap((page) => brokenLinks(page, read(page)))).toEqual([]);
   });

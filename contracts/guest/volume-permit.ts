@@ -1,4 +1,4 @@
-/** Permits, by which the gate of a shared volume admits hosts (docs/operations/storage.md). */
+/** Permits, by which a volume's gate admits hosts (docs/operations/shared-volumes.md). */
 import type { VmName } from '../identity.ts';
 
 /** VMs in one request for permits. */

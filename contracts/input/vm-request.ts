@@ -43,7 +43,7 @@ function refuseBoth(value: Record<string, unknown>, keys: [string, string], cont
 }
 
 const unfenced = 'A host cannot fence a block device, NFS or Ceph RBD, so put a volume server in '
-  + 'front of it (docs/operations/storage.md)';
+  + 'front of it (docs/operations/shared-volumes.md)';
 
 const sharedVolume = z.strictObject({
   kind: z.literal('shared', `"shared". ${unfenced}`),

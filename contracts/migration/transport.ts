@@ -1,4 +1,4 @@
-/** A migration's endpoint and transport (docs/operations/networking.md). */
+/** A migration's endpoint and transport (docs/operations/migration-network.md). */
 import { formatBytes } from '../units.ts';
 
 export const transports = ['tcp', 'quic'] as const;

@@ -1,5 +1,5 @@
 ------------------------------- MODULE VmVolume -------------------------------
-\* Who may use a shared volume (docs/operations/storage.md). The ledger signs a permit for each state of
+\* Who may use a shared volume (docs/operations/shared-volumes.md). The ledger signs a permit for each state of
 \* the VM, and the gate keeps the newest that it was shown. Hosts follow no rule: any of them may make
 \* any request, and show any permit that was ever signed. An epoch belongs to one ledger (VmSites), so
 \* one ledger stands for those of all sites.

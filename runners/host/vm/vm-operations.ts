@@ -336,7 +336,7 @@ export class VmOperations {
     if (step !== 'refuse') return step;
     throw new CodedError('ownership/refused', `${vm} stays on ${host}: the ledger gives it to ${
       entry?.owner} under epoch ${entry?.epoch}, but shows no copy newer than this one; see `
-      + 'docs/operations/ledger.md');
+      + 'docs/operations/restore-ledger.md');
   }
 
   /**

@@ -1,4 +1,4 @@
-/** A shared volume on a real Ceph cluster, exported as docs/operations/storage.md says. */
+/** A shared volume on a real Ceph cluster, exported as docs/operations/shared-volumes.md says. */
 import { statSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { mib } from '../../../contracts/units.ts';
