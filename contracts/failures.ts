@@ -247,7 +247,7 @@ export const failures = {
   'restore/cancelled': row('The restore or drill was cancelled', false, 'nobody',
     'Start a new one.'),
   'restore/running': row('The VM must be stopped before its disks are replaced', false, 'requester',
-    'Stop it with `novacron vm stop VM`, or restore a copy with `--as NAME`.'),
+    'Stop it with `novacron vm stop VM` or `--restart`, or restore a copy with `--as NAME`.'),
   'restore/incomplete': row('The restored VM cannot leave its host yet', false, 'requester',
     'Let it run until its disks are filled, and connect a copy with `novacron vm connect VM`.'),
   'restore/earlier-vm': row('That belongs to an earlier VM of the same name', false, 'requester',

@@ -225,6 +225,7 @@ export const parseRestoreVmInput = parser<RestoreVmInput>(
     vm, request, point: pointOfVm, as: vm.optional(), host: host.optional(),
     repository: drillPlan.shape.repository.optional(), wait: z.boolean().default(false),
     replace: z.boolean().default(false), earlierVm: z.boolean().optional(),
+    graceMs: duration.optional(),
   }));
 
 export const parseSnapshotVmInput = parser<SnapshotVmInput>(

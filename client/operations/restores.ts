@@ -50,11 +50,12 @@ export const restoreVm = longOperation({
     as: kinds.vmName(
       { argument: 'name', help: 'restore a disconnected copy with new MAC addresses' }),
     replace: kinds.checked(z.boolean().describe('Confirms that the stopped VM loses its disks')),
-    from: kinds.source, earlierVm, host, wait, request,
+    restart: kinds.toggle('in place: shut the VM down if it runs, once the point is found'),
+    grace: kinds.grace, from: kinds.source, earlierVm, host, wait, request,
   },
   workflow: fromPoint('restore', restoreVmType), result,
-  prepare: (_, { from, ...input }) =>
-    parseWith(parseRestoreVmInput, { ...input, repository: from }),
+  prepare: (_, { from, restart, grace, ...input }) => parseWith(
+    parseRestoreVmInput, { ...input, repository: from, ...(restart && { graceMs: grace }) }),
 });
 
 export const cloneVm = longOperation({

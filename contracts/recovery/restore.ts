@@ -26,6 +26,8 @@ export interface RestoreVmInput extends RunOptions {
   readonly as?: VmName;
   /** Confirms, instead of `as`, that the VM's own disks are replaced. */
   readonly replace: boolean;
+  /** With `replace`: shuts a running VM down within this time. Absent: refuses a running VM. */
+  readonly graceMs?: number | undefined;
   /** Takes the point from an earlier VM of the same name. */
   readonly earlierVm?: boolean | undefined;
   /** The host of a copy. Default: the one with the most free memory. */

@@ -112,6 +112,8 @@ const scenes: Record<string, Scene> = {
   'restore-copy-granted': { ...copy, answers: { findPointForHost: () => null } },
   'restore-copy-undone': { ...copy, answers: { startVm: failing('vm/start-failed') } },
   'restore-in-place': { type: 'restoreVm', input: { vm: 'db', point: 'latest', replace: true } },
+  'restore-restarted': { type: 'restoreVm', input: { vm: 'db', point: 'latest', replace: true, graceMs: 0 }, answers: {
+    planRestoreInPlace: ({ vm }) => ({ host, epoch: 1, repository, specVersion: 1, isRunning: true, spec: centre.spec(vm) }) } },
   'snapshot-kept': { type: 'snapshotVm', input: { vm: 'db', snapshot: 'good' } },
   'snapshot-cloned': { type: 'cloneVm', input: { vm: 'db', as: 'copy' } },
   'snapshot-reverted': { type: 'revertVm', input: { vm: 'db', snapshot: 'good' }, answers: {

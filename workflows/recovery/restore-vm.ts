@@ -4,7 +4,7 @@ import { failureReport, type FailureReport } from '../../contracts/failures.ts';
 import { withDisksOf } from '../../contracts/guest/spec-versions.ts';
 import type { HostName, VmName } from '../../contracts/identity.ts';
 import { blankDiskWarnings } from '../../contracts/recovery/excluded-disks.ts';
-import { independentSpec, restoredSpec } from '../../contracts/recovery/restore.ts';
+import { independentSpec, pointText, restoredSpec } from '../../contracts/recovery/restore.ts';
 import type {
   ConnectVmInput, FoundPoint, RestoreHostActivities, RestoreOutcome, RestoreVmInput,
 } from '../../contracts/recovery/restore.ts';
@@ -15,6 +15,7 @@ import { parseConnectVmInput, parseRestoreVmInput } from '../../contracts/workfl
 import { codedFailure } from '../failure-of.ts';
 import { runPublic } from '../public-workflow.ts';
 import { controlSteps, restoreControlSteps, restoreSteps } from '../step-options.ts';
+import { whileStopped } from '../vm/edit-vm.ts';
 import { LifecycleRun } from '../vm/lifecycle-run.ts';
 import type { Reached } from '../vm/lifecycle-run.ts';
 import { findPointToCopy, grantKeys, grantsKeys } from './key-grants.ts';
@@ -94,7 +95,7 @@ export async function restoreCopy(
 }
 
 /** The point whose disks are to replace a VM's. Failure: restore/earlier-vm. */
-export async function findReplacement(
+async function findReplacement(
   host: HostName, query: Parameters<RestoreHostActivities['findPoint']>[0],
 ): Promise<FoundPoint> {
   const found = await restoreSteps(host).findPoint(query);
@@ -104,12 +105,29 @@ export async function findReplacement(
 }
 
 export async function restoreInPlace(
-  run: LifecycleRun,
-  { vm, point, request, ...input }: Omit<RestoreVmInput, 'wait'>, points: Points,
+  run: LifecycleRun, input: Omit<RestoreVmInput, 'wait'>, points: Points,
 ): Promise<Reached> {
+  const { vm, graceMs, earlierVm } = input;
   if (!input.replace || input.host !== undefined) {
     throw codedFailure('input/invalid', 'write `as` for a copy, or `replace: true` and no host');
   }
+  if (graceMs === undefined) return replaceDisks(run, input, points);
+  const { host, repository, isRunning } =
+    await restoreControlSteps.planRestoreInPlace({ vm, mayRun: true });
+  if (!isRunning) return replaceDisks(run, input, points);
+  // A point that cannot be found must not stop the VM.
+  const { source } = await findReplacement(host,
+    { repository: input.repository ?? repository, vm, point: input.point, earlierVm });
+  // The shutdown stores a later one.
+  const point = input.point === 'latest' ? pointText(source) : input.point;
+  return whileStopped(run, { ...input, graceMs },
+    async () => void await replaceDisks(run, { ...input, point }, points));
+}
+
+async function replaceDisks(
+  run: LifecycleRun,
+  { vm, point, request, ...input }: Omit<RestoreVmInput, 'wait'>, points: Points,
+): Promise<Reached> {
   const { host, epoch, spec, specVersion, repository } =
     await restoreControlSteps.planRestoreInPlace({ vm });
   run.enter('host', host);

@@ -13,8 +13,7 @@ import {
 import { takePoint } from './protect-vm.ts';
 import { runPublic } from '../public-workflow.ts';
 import { restoreControlSteps, restoreSteps } from '../step-options.ts';
-import { whileStopped } from '../vm/edit-vm.ts';
-import { findReplacement, restoreCopy, restoreInPlace, runRestore } from './restore-vm.ts';
+import { restoreCopy, restoreInPlace, runRestore } from './restore-vm.ts';
 
 /** Workflow `snapshotVm`: takes a point and keeps it under a name. */
 export function snapshotVm(raw: unknown): Promise<RestoreOutcome> {
@@ -45,19 +44,8 @@ const keep = ({ vm, snapshot: name }: SnapshotVmInput): Promise<RestoreOutcome> 
   });
 
 const revert = (input: RevertVmInput): Promise<RestoreOutcome> =>
-  runRestore(input.vm, input.wait, async (run, points) => {
-    const { vm, request, snapshot, earlierVm } = input;
-    const point = snapshotPoint(snapshot);
-    const { host, repository, isRunning } =
-      await restoreControlSteps.planRestoreInPlace({ vm, mayRun: true });
-    const restore = () =>
-      restoreInPlace(run, { version: 1, vm, request, point, earlierVm, replace: true },
-        points);
-    if (!isRunning) return restore();
-    // A mistyped name must not stop the VM.
-    await findReplacement(host, { repository, vm, point, earlierVm });
-    return whileStopped(run, input, async () => void await restore());
-  });
+  runRestore(input.vm, input.wait, (run, points) =>
+    restoreInPlace(run, { ...input, point: snapshotPoint(input.snapshot), replace: true }, points));
 
 /** Unlike a restored copy, a clone is a new machine, and counts against its project's quota. */
 const cloneIdentity = ({ uuid, project }: VmSpec): Partial<VmSpec> =>

@@ -47,9 +47,9 @@ export function RestoreDialog({ vm, point, canReplace, onClose }: {
   const [way, setWay] = useState<Way>(canCopy ? 'copy' : 'replace');
   const [operation, setOperation] = useState<Operation>();
   const { isBusy, failure, onSubmit } = useSubmit(async ({ as, grace }) => {
-    if (way === 'replace') await perform('stopVm', { vm, grace });
+    const replace = way === 'replace';
     setOperation(await perform('restoreVm', {
-      vm, as, replace: way === 'replace', point: idOf(point), from: point.repository,
+      vm, as, replace, restart: replace, grace, point: idOf(point), from: point.repository,
       earlierVm: point.earlierVm,
     }, setOperation));
   });
@@ -70,9 +70,7 @@ export function RestoreDialog({ vm, point, canReplace, onClose }: {
         )}
         {outcome ? <Restored {...{ outcome, way }} /> : <Explained {...{ vm, way, point }} />}
         {isBusy && <Running operation={operation} />}
-        {isBusy && !operation && way === 'replace'
-          && <p role="status">Shutting down. Keep this tab open until the restore has begun.</p>}
-        <Problem failure={failure}>{way === 'replace' && `${vm} may be stopped now.`}</Problem>
+        <Problem failure={failure} />
         <div class="actions">
           <Close>Close</Close>
           {!outcome && (

@@ -66,7 +66,9 @@ const State = ({ of }: { of: Protection }) => (
 );
 
 export function VmBackups({ vm: shown }: { vm: Vm }) {
-  const [{ vm, repository, state }, protection] = [shown, useProtection(shown)];
+  const [{ vm, repository, state, spec }, protection] = [shown, useProtection(shown)];
+  const canReplace = repository !== undefined && /^(running|stopped)$/.test(state)
+    && !protection?.excludedDisks?.length && !spec?.disks.some(({ volume }) => volume !== 'local');
   return (
     <>
       <Card title="Protection" aside={(
@@ -78,7 +80,7 @@ export function VmBackups({ vm: shown }: { vm: Vm }) {
         {protection && <State of={protection} />}
         {!repository && <Empty>{vm} is not protected, so it gets no recovery points.</Empty>}
       </Card>
-      <Points vm={vm} canReplace={repository !== undefined && /^(running|stopped)$/.test(state)} />
+      <Points vm={vm} canReplace={canReplace} />
       {repository && <Retention name={repository} vm={vm} />}
     </>
   );
