@@ -8,10 +8,10 @@ import { z } from 'zod';
 import { askGuestAgent } from './guest-agent.ts';
 
 /** An agent whose channel still holds the end of an earlier conversation. */
-async function agent(reply: (socket: Socket, command: string) => void): Promise<string> {
+async function agent(reply: (socket: Socket, command: string) => void, stale = ''): Promise<string> {
   const directory = mkdtempSync(join(tmpdir(), 'novacron-agent-'));
   const server = createServer((socket) => {
-    socket.on('error', () => undefined).write('{"return": 7}\n{"return": "half of a li');
+    socket.on('error', () => undefined).write(`${stale}{"return": 7}\n{"return": "half of a li`);
     createInterface({ input: socket }).on('error', () => undefined).on('line', (line) => {
       const { execute, arguments: { id } } = JSON.parse(line.replace('\uFFFD', ''));
       if (execute !== 'guest-sync-delimited') return reply(socket, execute);
@@ -47,4 +47,15 @@ test.each([
 test('gives up on an agent that does not answer', async () => {
   await expect(askGuestAgent(await agent(() => undefined), 'guest-ping', { timeoutMs: 20 }))
     .rejects.toThrow(/no answer/);
+});
+
+test('gives up on a channel that is full of stale lines', async () => {
+  const path = await agent((socket) => socket.write('{"return": 1}\n'), 'x\n'.repeat(2_000));
+  await expect(askGuestAgent(path, 'guest-ping')).rejects.toThrow(/too long/);
+});
+
+test("keeps to a caller's limit, and names only the first mistake of a reply", async () => {
+  const path = await agent((socket) => socket.write(`{"return": [${Array(1_000).fill(0).join()}]}\n`));
+  await expect(askGuestAgent(path, 'list', { bytesMax: 1_000 })).rejects.toThrow(/too long/);
+  await expect(askGuestAgent(path, 'list', { reply: z.array(z.string()) })).rejects.toThrow(/at \[0\]$/);
 });

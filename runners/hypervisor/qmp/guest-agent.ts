@@ -6,12 +6,17 @@ import { CodedError } from '../../../contracts/failures.ts';
 import { commandTimeoutMsDefault, type CommandOptions } from './client.ts';
 import { LineReader, lineBytesMax } from './line-reader.ts';
 
-export type AgentOptions<T> = Omit<CommandOptions<T>, 'outOfBand' | 'mayBlock'>;
+export type AgentOptions<T> = Omit<CommandOptions<T>, 'outOfBand' | 'mayBlock'> & {
+  /** Of all that the guest sends, stale replies included. */
+  readonly bytesMax?: number;
+};
 
 const message = z.object({
   return: z.unknown().optional(), error: z.object({ desc: z.string() }).optional() });
 /** Not valid in UTF-8: it resets the agent's parser, and precedes its reply to the handshake. */
 const delimiter = 0xff;
+/** Each is parsed on the runner's main thread. */
+const lineCountMax = 1_000;
 
 /** The last call on each socket; the channel serves one client at a time. */
 const lastCalls = new Map<string, Promise<unknown>>();
@@ -29,7 +34,8 @@ export async function askGuestAgent<T = unknown>(
   if (options.reply === undefined) return answer as T;
   const parsed = options.reply.safeParse(answer);
   if (parsed.success) return parsed.data;
-  throw new CodedError('vm/agent', `${command}: ${z.prettifyError(parsed.error)}`);
+  const issues = parsed.error.issues.slice(0, 1);
+  throw new CodedError('vm/agent', `${command}: ${z.prettifyError({ issues })}`);
 }
 
 function parseLine(line: string): z.infer<typeof message> | null {
@@ -54,7 +60,9 @@ function exchange(
   };
   const id = randomInt(2 ** 47);
   let isInSync = false;
+  let [linesLeft, bytesLeft] = [lineCountMax, options.bytesMax ?? lineBytesMax];
   const reader = new LineReader((line) => {
+    if ((linesLeft -= 1) < 0) return;
     if (isInSync) {
       const reply = parseLine(line);
       if (reply === null) fail('the reply is not JSON');
@@ -67,7 +75,8 @@ function exchange(
     }
   }, lineBytesMax);
   socket.on('data', (chunk) => {
-    if (!reader.push(chunk)) fail('the reply is too long');
+    bytesLeft -= chunk.length;
+    if (bytesLeft < 0 || !reader.push(chunk) || linesLeft < 0) fail('the reply is too long');
   });
   socket.on('error', (error) => fail(error.message));
   socket.on('close', () => fail('the channel was closed'));
