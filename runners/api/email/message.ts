@@ -1,6 +1,7 @@
 /** Which events are mailed, and the text of the messages. Pure. */
 import type { AuditRecord } from '../../../contracts/api/audit.ts';
-import { failures, type FailureCode } from '../../../contracts/failures.ts';
+import { failureReport, failures, isFailureCode } from '../../../contracts/failures.ts';
+import { runResultOf } from '../../../contracts/run-end.ts';
 
 export interface Message {
   /** The same in a repeat, so that a mailbox can drop it. */
@@ -22,9 +23,17 @@ const kinds = new Map(Object.entries({
 /** Of each kind, so that a thousand backups do not hide one drill. */
 const [describedCountMax, namedCountMax] = [10, 200];
 
+/** Such as for a wrong target. Its mail would also delay that of the next real failure. */
+const isUsersMistake = ({ action, actor, code = '' }: AuditRecord): boolean =>
+  action === 'migrateVm' && !/^(schedule|workflow):/.test(actor)
+  && isFailureCode(code) && runResultOf(failureReport(code, '')) === 'refused';
+
 /** A request has the same action as its workflow, and its caller has seen it fail. */
-export const isMailed = ({ outcome, action, via }: AuditRecord): boolean => outcome === 'failed'
-  && kinds.has(action) && (via === 'workflow' || via === 'schedule' || action === missedRpoAction);
+export function isMailed(record: AuditRecord): boolean {
+  const { outcome, action, via } = record;
+  return outcome === 'failed' && kinds.has(action) && !isUsersMistake(record)
+    && (via === 'workflow' || via === 'schedule' || action === missedRpoAction);
+}
 
 /** A detail may quote a guest or a server, which must not be able to add lines of its own. */
 export const oneLine = (text: string): string =>
@@ -35,7 +44,7 @@ const titleOf = ({ action, input }: AuditRecord): string =>
 
 function describe(record: AuditRecord): string[] {
   const { atMs, occurredAtMs = atMs, code = '', detail, actor, project, workflowId } = record;
-  const known = Object.hasOwn(failures, code) ? failures[code as FailureCode] : undefined;
+  const known = isFailureCode(code) ? failures[code] : undefined;
   const facts = {
     'Cause': known && `${known.message} (${code})`, 'Detail': detail, 'What to do': known?.remedy,
     'Project': project, 'Run': workflowId && `${workflowId}, started by ${actor}`,
