@@ -14,6 +14,7 @@ import { withAudit } from './commands/api/command-trail.ts';
 import { addLoginCommands } from './commands/api/login.ts';
 import { addProjectCommands } from './commands/api/project.ts';
 import { addSessionCommands } from './commands/api/session.ts';
+import { addTaskCommands } from './commands/api/task.ts';
 import { addTokenCommands } from './commands/api/token.ts';
 import { addBackupCommands } from './commands/backup.ts';
 import { addCertCommands } from './commands/cert.ts';
@@ -97,16 +98,18 @@ interface Run {
   childCode: number | null;
 }
 
+const rootCommand = (): Command => new Command('novacron')
+  .description('Runs virtual machines, migrates them live, and recovers them after a disaster.')
+  .version(version, '-V, --version', 'print the version')
+  .option('--json', 'print the result as one JSON object, the last line of stdout')
+  .option('--config <file>', 'configuration file; default: NOVACRON_CONFIG, '
+    + '~/.config/novacron/config.json, /etc/novacron/operator.json, then the demo\'s')
+  .enablePositionalOptions(false)
+  .showSuggestionAfterError();
+
 /** Builds the tree. `run` collects the result of the chosen command. */
 function buildTree({ world, run, backend }: { world: World; run: Run; backend: Backend }): Command {
-  const program = new Command('novacron')
-    .description('Runs virtual machines, migrates them live, and recovers them after a disaster.')
-    .version(version, '-V, --version', 'print the version')
-    .option('--json', 'print the result as one JSON object, the last line of stdout')
-    .option('--config <file>', 'configuration file; default: NOVACRON_CONFIG, '
-      + '~/.config/novacron/config.json, /etc/novacron/operator.json, then the demo\'s')
-    .enablePositionalOptions(false)
-    .showSuggestionAfterError();
+  const program = rootCommand();
   const client = createClient({ world, backend, optionName: flagName, warn: warnerOf(world) });
   const act: Context['act'] = (command, action) => command.action(async (...args: unknown[]) => {
     run.command = pathOf(command);
@@ -163,6 +166,7 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
   addTokenCommands(program, context);
   addSessionCommands(program, context);
   addProjectCommands(program, context);
+  addTaskCommands(program, context);
   addAuditCommands(program, context);
   addCertCommands(program, context);
   addCompletionCommands(program, context);

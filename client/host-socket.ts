@@ -199,6 +199,25 @@ export const requestImageChange = (
   socket: Socket, host: string, request: ImageRequest,
 ): Promise<unknown> => exchange(socket, host, request, answerTimeoutMs);
 
+const uploadReply = z.union([agreed, failureAnswer]);
+
+/** Listens while another reader drives the socket. Null if it closes without a second reply. */
+export async function lastReplyToUpload(
+  socket: Socket,
+): Promise<z.infer<typeof uploadReply> | null> {
+  let line = Buffer.alloc(0);
+  socket.on('data', (chunk: Buffer) => {
+    const lines = Buffer.concat([line, chunk]).subarray(-localLineBytesMax);
+    line = lines.subarray(lines.lastIndexOf('\n', -2) + 1);
+  });
+  await new Promise((resolve) => { socket.once('close', resolve); });
+  try {
+    return uploadReply.parse(JSON.parse(line.toString()));
+  } catch {
+    return null;
+  }
+}
+
 export type ConsoleOptions = Pick<LocalRequest & { op: 'console' }, 'history' | 'screen'>;
 
 /** Returns a paused stream. With a `socket`, `socketPath` only names it in errors. */

@@ -1,22 +1,17 @@
-/** The routes that the page uses and that have no definition in client/operations. */
-import type { z } from 'zod';
+/** The routes without a definition that the page uses. test/api/coverage.test.ts says why. */
 import type { PointFolder, PointTimeline } from '../contracts/api/points.ts';
-import type { OperationView, runningOperation } from '../contracts/api/resources.ts';
-import type { HostImages, ImageUpload } from '../contracts/status/inventory.ts';
+import type { OperationView } from '../contracts/api/resources.ts';
+import type { ImageUpload } from '../contracts/status/inventory.ts';
 
 type FilePlace = { vm: string; point: string; from?: string; path?: string; volume?: string };
 
 export interface HttpOperations {
   getOperation: { input: { operation: string }; answer: OperationView };
-  listOperations: { input: object; answer: { running: z.infer<typeof runningOperation>[] } };
-  cancelCreation: { input: { operation: string }; answer: unknown };
   createProjectVm: {
     input: { project: string; start: boolean; cloudInitUserData: string | undefined };
     answer: OperationView;
   };
-  listImages: { input: object; answer: HostImages };
-  openUpload: { input: ImageUpload & { host: string }; answer: { ticket: string } };
-  deleteImage: { input: { host: string; path: string }; answer: unknown };
+  uploadImage: { input: ImageUpload & { host: string }; answer: { ticket: string } };
   getPointTimeline: { input: { vm: string; hours: number | undefined }; answer: PointTimeline };
   listFiles: { input: FilePlace; answer: PointFolder };
   downloadFile: { input: FilePlace; answer: unknown };

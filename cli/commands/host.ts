@@ -15,6 +15,7 @@ import { exitCodes } from '../exit-codes.ts';
 import { unaudited } from '../offer.ts';
 import { done, table, type CommandResult } from '../output.ts';
 import { addEvacuateCommands } from './evacuation.ts';
+import { addHostImageCommands } from './guest/image.ts';
 import { addHostFailoverCommand } from './host-failover.ts';
 import { addHostLabelCommand, labelsText } from './placement/labels.ts';
 
@@ -119,6 +120,7 @@ export function addHostCommands(program: Command, context: Context): void {
   offer(listHosts, list);
   offer(getHost, show);
   offer(getHostResources, resources);
+  addHostImageCommands(context);
   offer(cordonHost, ({ changed }, { host }) =>
     done({ host, cordoned: true, changed }, `${host} takes no new VMs`));
   offer(uncordonHost, ({ changed }, { host }) =>

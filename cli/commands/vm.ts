@@ -4,13 +4,14 @@ import type { InputOf } from '../../client/definition.ts';
 import { explainEntry, explanationLines } from '../../client/diagnosis/explain.ts';
 import type { LifecycleRun } from '../../client/lifecycle.ts';
 import {
-  abandonVm, createVm, deleteVm, getVm, getVmAddresses, listVms, resolveVm, startVm, stopVm,
+  abandonVm, createVm, deleteVm, getVm, getVmAddresses, listAddresses, listVms, resolveVm, startVm,
+  stopVm,
 } from '../../client/operations/vms.ts';
 import type { Vm } from '../../client/vms.ts';
 import { epochText } from '../../contracts/epoch.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { hardwareWords } from '../../contracts/guest/hardware.ts';
-import type { GuestAddresses } from '../../contracts/status/inventory.ts';
+import type { GuestAddresses, ReportedAddresses } from '../../contracts/status/inventory.ts';
 import { formatBytes } from '../../contracts/units.ts';
 import { readVmName, type Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
@@ -77,6 +78,12 @@ const addresses = (found: GuestAddresses, { vm }: { vm: string }): CommandResult
   ],
 });
 
+const allAddresses = (vms: readonly ReportedAddresses[]): CommandResult => ({
+  exitCode: exitCodes.ok, fields: { vms },
+  lines: vms.length === 0 ? ['no guest agent reports an address']
+    : table(['VM', 'ADDRESSES'], vms.map((one) => [one.vm, one.addresses.join(', ')])),
+});
+
 export function addVmCommands(program: Command, context: Context): void {
   const { offer, offerWith } = context;
   const follow = (run: LifecycleRun): Promise<CommandResult> => followStep(context, run);
@@ -84,7 +91,10 @@ export function addVmCommands(program: Command, context: Context): void {
   offer(listVms, list);
   offer(getVm, (found, _, { spec }: { spec?: boolean }) => show(context, found, spec))
     .option('--spec', 'print only the stored spec, as a spec file');
-  offer(getVmAddresses, addresses);
+  offerWith(getVmAddresses, async (input) => (input.vm === undefined
+    ? allAddresses(await listAddresses.run(context, {}))
+    : addresses(await getVmAddresses.run(context, input), input)))
+    .description('show the IP addresses that guest agents report, of one VM or of all');
   addCreateOptions(offerWith(createVm, async (input, own: CreateOptions) =>
     follow(await createVm.run(context, await creationOf(context, input, own)))))
     .description('create a VM from an image, an ISO or a spec file (docs/reference/vm-spec.md)');

@@ -7,7 +7,7 @@ import type { HostView } from '../../contracts/ownership.ts';
 import type { HostRead, HostReadAnswers } from '../../contracts/status/host-reads.ts';
 import { inventoryFeature } from '../../contracts/status/inventory.ts';
 import type {
-  GuestAddresses, HostImages, HostResources,
+  GuestAddresses, HostImages, HostResources, ReportedAddresses,
 } from '../../contracts/status/inventory.ts';
 import type { ClientContext } from '../context.ts';
 import { failureOfError } from '../failure-of-error.ts';
@@ -50,16 +50,35 @@ export async function readAddresses(context: ClientContext, name: string): Promi
   return told.problem === null ? told : { ...told, addresses };
 }
 
-/** The images of all core hosts. */
-export async function readImages(context: ClientContext): Promise<HostImages> {
+async function onCoreHosts(context: ClientContext, visit: (host: HostView) => Promise<unknown>) {
   const hosts = (await hostsOf(context)).filter(({ facts }) => !isEdge(facts));
-  const { images, notes }: HostImages = { images: [], notes: [] };
   for (let first = 0; first < hosts.length; first += hostsAtOnce) {
-    await Promise.all(hosts.slice(first, first + hostsAtOnce).map((host) =>
-      read(context, host, { kind: 'images' }).then(
-        (found) => images.push(...found.map((one) => ({ ...one, host: host.facts.name }))),
-        (error: unknown) => notes.push(failureOfError(error).detail))));
+    await Promise.all(hosts.slice(first, first + hostsAtOnce).map(visit));
   }
+}
+
+/** One request for each host. It leaves out the VMs whose agent or host does not answer. */
+export async function readAllAddresses(context: ClientContext): Promise<ReportedAddresses[]> {
+  const entries = (await (await context.backend.ledger()).listVms())
+    .filter(({ spec, desired }) => spec.guestAgent && desired !== 'stopped');
+  const rows: ReportedAddresses[] = [];
+  await onCoreHosts(context, async (host) => {
+    const own = entries.filter(({ owner }) => owner === host.facts.name);
+    if (own.length === 0) return;
+    const told = await read(context, host, { kind: 'cardAddresses', vms: own.map(({ vm }) => vm) })
+      .catch(() => []);
+    rows.push(...own.map(({ vm, spec: { project } }, at) =>
+      ({ vm, project, addresses: told[at] ?? [] })));
+  });
+  return rows.filter(({ addresses }) => addresses.length > 0)
+    .toSorted((a, b) => a.vm.localeCompare(b.vm));
+}
+
+export async function readImages(context: ClientContext): Promise<HostImages> {
+  const { images, notes }: HostImages = { images: [], notes: [] };
+  await onCoreHosts(context, (host) => read(context, host, { kind: 'images' }).then(
+    (found) => images.push(...found.map((one) => ({ ...one, host: host.facts.name }))),
+    (error: unknown) => notes.push(failureOfError(error).detail)));
   images.sort((a, b) => a.name.localeCompare(b.name) || a.host.localeCompare(b.host));
   return { images, notes: notes.toSorted() };
 }

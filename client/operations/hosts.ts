@@ -1,12 +1,14 @@
-/** Hosts: their state, cordons and membership. */
+/** Hosts: their state, images, cordons and membership. */
 import * as resources from '../../contracts/api/resources.ts';
 import * as results from '../../contracts/api/results/index.ts';
 import { rethrowOutdatedLedger } from '../../contracts/outdated-ledger.ts';
-import { hostResources } from '../../contracts/status/inventory.ts';
+import { hostImages, hostResources } from '../../contracts/status/inventory.ts';
 import { listOperation, operation } from '../definition.ts';
 import { readEdgeHosts, readEdgeReport } from '../edge/edge-hosts.ts';
-import { readResources } from '../host-status/inventory.ts';
+import { changeImageOn, readImages, readResources } from '../host-status/inventory.ts';
 import { findHost, readHosts, type Host } from '../hosts.ts';
+import { required } from '../input/field.ts';
+import * as kinds from '../input/kinds.ts';
 import { requireKnown } from '../ledger/known-names.ts';
 import { proposeOne } from '../ledger/propose-one.ts';
 
@@ -31,6 +33,22 @@ export const getHostResources = operation({
   route: 'GET /v1/hosts/{host}/resources', command: 'host resources <host>', ...reading,
   summary: 'Show a host\'s storage and networks',
   perform: (context, { host }) => readResources(context, host), output: hostResources,
+});
+
+export const listImages = operation({
+  route: 'GET /v1/images', command: 'host images', ...reading,
+  summary: 'List the disk and ISO images of all hosts', perform: readImages, output: hostImages,
+});
+
+export const deleteImage = operation({
+  route: 'DELETE /v1/hosts/{host}/images', command: 'host delete-image <host> <path>',
+  summary: 'Delete an image of a host; VMs keep their disks',
+  access: 'operate', resource: 'cluster', output: resources.change,
+  input: { path: required(kinds.text('path', 'its path on that host, or its name')) },
+  perform: async (context, { host, path }) => {
+    (await changeImageOn(context, host, { version: 1, op: 'delete-image', path })).destroy();
+    return { changed: true };
+  },
 });
 
 const cordoning = (verb: 'cordon' | 'uncordon', summary: string) => operation({

@@ -21,4 +21,5 @@ export * from './restores.ts';
 export * from './rollouts.ts';
 export * from './schedules.ts';
 export * from './sites.ts';
+export * from './tasks.ts';
 export * from './vms.ts';

@@ -9,13 +9,13 @@ import { specChanges, type SpecChanges } from '../../contracts/guest/edit.ts';
 import { checkInput } from '../../contracts/input/problems.ts';
 import { parseVmRequest, vmRequest, type VmSpecInput } from '../../contracts/input/vm-request.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
-import { guestAddresses } from '../../contracts/status/inventory.ts';
+import { guestAddresses, reportedAddresses } from '../../contracts/status/inventory.ts';
 import type { VmLogs } from '../../contracts/vm-lifecycle.ts';
 import { listOperation, longOperation, operation, startRunFor } from '../definition.ts';
 import { why } from '../diagnosis/why.ts';
 import { ofNewerLedger } from '../failure-of-error.ts';
 import { readLogsDirectly } from '../host-status/direct-reads.ts';
-import { readAddresses } from '../host-status/inventory.ts';
+import { readAddresses, readAllAddresses } from '../host-status/inventory.ts';
 import { field, required, withDefault } from '../input/field.ts';
 import * as kinds from '../input/kinds.ts';
 import { completedStep, endOfStep } from '../lifecycle.ts';
@@ -27,9 +27,9 @@ const { request, grace } = kinds;
 const ownVm = { access: 'operate', resource: 'vm', inProjects: true } as const;
 const result = results.lifecycleOutcome;
 
-const summaryOf = ({ entry: { spec, protection, cloud }, ...vm }: Vm) => ({
+const summaryOf = ({ entry: { spec, protection, cloud, createdAtMs }, ...vm }: Vm) => ({
   ...vm, project: spec.project, repository: protection?.repository, cloud: cloud?.cloud,
-  labels: spec.labels,
+  labels: spec.labels, createdAtMs,
   addresses: spec.nics.flatMap(({ address }) => address ?? []),
 });
 
@@ -61,9 +61,16 @@ export const getVm = operation({
 });
 
 export const getVmAddresses = operation({
-  route: 'GET /v1/vms/{vm}/addresses', command: 'vm addresses <vm>', ...ownVm, access: 'read',
+  route: 'GET /v1/vms/{vm}/addresses', command: 'vm addresses [vm]', ...ownVm, access: 'read',
   summary: 'Show the IP addresses that a VM\'s guest agent reports',
   perform: (context, { vm }) => readAddresses(context, vm), output: guestAddresses,
+});
+
+export const listAddresses = listOperation({
+  route: 'GET /v1/addresses', command: 'vm addresses',
+  summary: 'List the IP addresses of all VMs whose guest agent answers',
+  access: 'read', resource: 'projects', inProjects: true,
+  perform: readAllAddresses, item: reportedAddresses, key: ({ vm }) => vm,
 });
 
 export const createVm = longOperation({

@@ -32,10 +32,15 @@ export const operationView = z.object({
 }).meta({ id: 'Operation' });
 export type OperationView = z.infer<typeof operationView>;
 
-export const runningOperation = operationView
+const runningOperation = operationView
   .pick({ id: true, kind: true, workflowId: true, startedAtMs: true })
   .extend({ vm: text.optional(), project: text.optional(), actor: text.optional() })
   .meta({ id: 'RunningOperation' });
+
+export const runningOperations = z.object({
+  running: z.array(runningOperation),
+  isComplete: z.boolean().describe('False if older ones may be running too'),
+});
 
 export const change = z.object({ changed: z.boolean().describe('False if it was so already') })
   .meta({ id: 'Change' });
@@ -48,6 +53,7 @@ export const vm = z.object({
   addresses: texts, repository: text.optional().describe('Set if the VM is protected'),
   cloud: text.optional().describe('Set if the VM is in a cloud'),
   labels: z.record(text, text).optional(),
+  createdAtMs: ms.optional().describe('Tells it from an earlier VM of the same name'),
   spec: details.optional().describe('Only for a single VM, and without cloud-init data'),
 }).meta({ id: 'Vm' });
 

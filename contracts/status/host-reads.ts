@@ -19,6 +19,7 @@ const vm = z.string().refine(isVmName, 'a VM name');
 export const hostRead = z.discriminatedUnion('kind', [
   z.strictObject({ kind: z.literal('logs'), vm }),
   z.strictObject({ kind: z.literal('addresses'), vm }),
+  z.strictObject({ kind: z.literal('cardAddresses'), vms: z.array(vm) }),
   z.strictObject({ kind: z.literal('resources') }),
   z.strictObject({ kind: z.literal('images') }),
   z.strictObject({ kind: z.literal('functions') }),
@@ -36,6 +37,8 @@ export type HostRead = z.infer<typeof hostRead>;
 export interface HostReadAnswers extends HistoryAnswers {
   readonly logs: VmLogs;
   readonly addresses: GuestAddresses;
+  /** In the order of `vms`. */
+  readonly cardAddresses: readonly string[][];
   readonly resources: HostResources;
   readonly images: readonly StoredImage[];
   readonly functions: readonly DeployedFunction[];

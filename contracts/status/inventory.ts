@@ -30,6 +30,12 @@ export const guestAddresses = z.object({
 }).meta({ id: 'GuestAddresses' });
 export type GuestAddresses = z.infer<typeof guestAddresses>;
 
+export const reportedAddresses = z.object({
+  vm: z.string(), project: z.string().optional(),
+  addresses: z.array(z.string()).describe('Of its network cards, with their prefix lengths'),
+}).meta({ id: 'ReportedAddresses' });
+export type ReportedAddresses = z.infer<typeof reportedAddresses>;
+
 const image = z.object({
   name: z.string(), path: z.string(), fileBytes: z.number(),
   format: z.string().nullable().describe('Null for a file that is no usable image'),

@@ -17,6 +17,8 @@ import type { Resource } from './resource.ts';
 import type { Services } from './services.ts';
 import { startOperation } from './workflow-runs.ts';
 
+export type LateEnd = Pick<NewRecord, 'outcome' | 'code' | 'detail'>;
+
 /** The audit records of one request. */
 export interface Trail {
   /** Adds facts to the records that follow. */
@@ -24,6 +26,8 @@ export interface Trail {
   /** Throws if the intent cannot be stored, so that nothing changes unrecorded. */
   begin(input: object): Promise<void>;
   end(result: unknown): Promise<void>;
+  /** For work that outlasts its request without a workflow. `end` then records `accepted`. */
+  endLater(ending: Promise<LateEnd>): void;
   /** Ends a request that was passed on to another server, which did not carry it out. */
   refusedBy(detail: string): Promise<void>;
   fail(failure: FailureReport): Promise<void>;
@@ -36,7 +40,7 @@ export interface Call extends ClientContext {
   readonly principal: Principal;
   /** What was authorised. The ledger shows no other VM under its name. */
   readonly resource: Resource;
-  readonly trail: Pick<Trail, 'note'>;
+  readonly trail: Pick<Trail, 'note' | 'endLater'>;
   /** The `Idempotency-Key`, to be passed on as the request id. */
   readonly request: string | undefined;
   /** Whether the policy allows this operation on a project's resources; for filtering lists. */

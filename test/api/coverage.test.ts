@@ -33,9 +33,24 @@ const leftOut: Readonly<Record<string, string>> = {
   'model promote': 'reads a local file',
   'drill verify': 'checks a local file',
   'site check': 'checks a local file',
+  'image list': 'reads local files; `host images` asks the runners',
+  'image delete': 'removes a local file; `host delete-image` asks a runner',
   'vm import': 'reads local files',
   'vm export': 'writes local files',
   'serverless': 'builds a local file, and names programs for Temporal to run',
+};
+
+/** The routes without a definition, by reason. */
+const httpOnly: Readonly<Record<string, string>> = {
+  'signs in or out': 'getSignIn startOidc finishOidc signIn getSession signOut createLogin startDeviceFlow pollDeviceFlow',
+  'is called by another product': 'getHealth receiveAlerts receiveLogout',
+  'carries a stream of bytes': 'openConsole openScreen uploadImage downloadFile',
+  "is the HTTP form of a run's handle": 'getOperation watchOperation',
+  "is a step in the CLI's reports to the audit log, or in its checks": 'reportCommand getAuditHead getAuditLines',
+  "is `createVm` within the limits of a project's member": 'createProjectVm',
+  'takes the secrets that the CLI reads from files': 'addRepository',
+  'uses a helper guest that the server keeps running': 'listFiles',
+  'only sums up `listPoints` for the bars of the page': 'getPointTimeline',
 };
 
 const leaves = (command: Command, path: string[] = []): [string, Command][] => (command.commands.length === 0
@@ -52,6 +67,11 @@ it('offers every CLI command or says why not', () => {
     + '`offer` it. If the command works on '
     + 'local files, keys or processes, add it with that reason to `leftOut` in '
     + 'test/api/coverage.test.ts instead').toEqual([]);
+});
+
+it('has a definition for every route or says why not', () => {
+  expect(operations.filter(({ fields }) => fields === undefined).map(({ id }) => id).toSorted())
+    .toEqual(Object.values(httpOnly).join(' ').split(' ').toSorted());
 });
 
 it('names only commands that exist', () => {

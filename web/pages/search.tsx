@@ -6,7 +6,7 @@ import { useMay, useRead, type Answer, type Id, type Input } from '../operations
 import { goTo, useSubmit } from '../parts/actions.tsx';
 import { labelsText } from '../parts/labels.tsx';
 import { Card, Empty, Heading, Loaded, Problem, Table } from '../parts/layout.tsx';
-import { useVms, vmColumns, wordsOfVm } from './vm/list.tsx';
+import { useReportedAddresses, useVms, vmColumns, wordsOfVm } from './vm/list.tsx';
 
 export function SearchBox() {
   const input = useRef<HTMLInputElement>(null);
@@ -62,11 +62,14 @@ export function SearchPage({ words }: { words: string }) {
   ];
   const others = lists.flatMap(({ rows }) => rows)
     .filter(matcher(words, ({ name, about = '' }) => `${name} ${about}`));
-  const hasNoOther = others.length === 0 && !lists.some(({ isLoading }) => isLoading);
+  const listed = useVms();
+  const addressed = useReportedAddresses(listed.data);
+  const reads = [...lists, addressed];
+  const hasNoOther = others.length === 0 && !reads.some(({ isLoading }) => isLoading);
   return (
     <>
       <Heading title={`Search: ${words}`} />
-      <Problem failure={lists.find(({ failure }) => failure)?.failure} />
+      <Problem failure={reads.find(({ failure }) => failure)?.failure} />
       {others.length > 0 && (
         <Card>
           <Table rows={others} columns={{
@@ -75,9 +78,9 @@ export function SearchPage({ words }: { words: string }) {
           }} />
         </Card>
       )}
-      <Loaded from={useVms()}>
-        {(all) => {
-          const vms = all.filter(matcher(words, wordsOfVm));
+      <Loaded from={listed}>
+        {() => {
+          const vms = addressed.vms.filter(matcher(words, wordsOfVm));
           return vms.length === 0 ? hasNoOther && <Empty>Nothing matches.</Empty> : (
             <Card title={countText(vms.length, 'VM')}>
               <Table rows={vms} columns={vmColumns} />

@@ -29,8 +29,9 @@ function Followed({ operation }: { operation: string }) {
 const Running = () => (
   <Card title="Running">
     <Loaded from={useRead('listOperations', {})}>
-      {({ running }) => (
-        <Table rows={running} empty="Nothing is running." columns={{
+      {({ running, isComplete }) => <>
+        {!isComplete && <p class="problem warn">Older tasks may be running too.</p>}
+        <Table rows={running} empty={isComplete && 'Nothing is running.'} columns={{
           Task: (one) => <TaskName {...one} />,
           Of: ({ vm }) => vm && <VmLink vm={vm} />,
           Progress: (one) =>
@@ -43,7 +44,7 @@ const Running = () => (
             </Project.Provider>
           ),
         }} />
-      )}
+      </>}
     </Loaded>
   </Card>
 );
@@ -51,13 +52,8 @@ const Running = () => (
 const wordsOf = ({ action, outcome, actor, input = {} }: AuditRecord): string =>
   [taskText(action), outcome, actor, ...Object.values(input)].join(' ');
 
-/** The log does not know how an upload has ended. */
-const Result = ({ action, outcome, detail }: AuditRecord) => (
-  <>
-    <Badge state={action === 'openUpload' && outcome === 'succeeded' ? 'opened' : outcome} />
-    {detail && <small class="detail">{detail}</small>}
-  </>
-);
+const Result = ({ outcome, detail }: AuditRecord) =>
+  <><Badge state={outcome} />{detail && <small class="detail">{detail}</small>}</>;
 
 function Finished() {
   const [[filter, setFilter], [cursors, setCursors]] = [useState(''), useState<string[]>([])];

@@ -40,6 +40,17 @@ export function Dialog(
   );
 }
 
+/** For work that ends with its dialog: Escape does nothing, and closing the tab asks first. */
+export function useStayOpen(isBusy: boolean): void {
+  useLayoutEffect(() => {
+    if (!isBusy) return undefined;
+    const left = new AbortController();
+    addEventListener('beforeunload', (event) => event.preventDefault(), left);
+    addEventListener('keydown', (event) => event.key === 'Escape' && event.preventDefault(), left);
+    return () => left.abort();
+  }, [isBusy]);
+}
+
 export const Close = ({ children }: Parent) => (
   <button type="button" onClick={({ currentTarget }) => currentTarget.closest('dialog')?.close()}>
     {children}

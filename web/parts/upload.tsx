@@ -5,7 +5,7 @@ import { ApiError, endedMs, refresh, url } from '../api.ts';
 import { sizeText } from '../format.ts';
 import { call, useMay, useRead } from '../operations.ts';
 import type { Failure } from '../resources.ts';
-import { Choice, Close, Dialog, Field, useSubmit } from './actions.tsx';
+import { Choice, Close, Dialog, Field, useStayOpen, useSubmit } from './actions.tsx';
 import { Meter } from './charts.tsx';
 import { Problem } from './layout.tsx';
 
@@ -61,7 +61,7 @@ function UploadForm({ onDone }: Props) {
     if (!file?.size) throw new Error('The file is empty');
     setBytes(0);
     const input = { host: host!, name, checksum, sizeBytes: file.size };
-    const { ticket } = await call('openUpload', input);
+    const { ticket } = await call('uploadImage', input);
     if (form.current === null) return;
     socket.current = new WebSocket(url`v1/console?ticket=${ticket}`);
     await send(file, socket.current, setBytes).finally(() => socket.current?.close());
@@ -69,6 +69,7 @@ function UploadForm({ onDone }: Props) {
     onDone?.(name);
     form.current?.closest('dialog')?.close();
   });
+  useStayOpen(isBusy);
   return (
     <form ref={form} onSubmit={onSubmit}>
       <label>
@@ -98,7 +99,7 @@ function UploadForm({ onDone }: Props) {
 
 export function UploadAction({ kind, onDone }: Props & { kind?: 'primary' }) {
   const [isOpen, setOpen] = useState(false);
-  return useMay()('openUpload') && (
+  return useMay()('uploadImage') && (
     <>
       <button class={kind} aria-haspopup="dialog" onClick={() => setOpen(true)}>Upload…</button>
       {isOpen && (

@@ -1,13 +1,15 @@
-/** `novacron image …`: the images of the host on this machine. */
+/** `novacron image …`: the images of the host on this machine, and those of other hosts. */
 import type { Command } from 'commander';
+import { deleteImage, listImages } from '../../../client/operations/hosts.ts';
 import { isIsoName } from '../../../contracts/guest/new-vm.ts';
+import type { StoredImage } from '../../../contracts/status/inventory.ts';
 import { formatBytes, mib } from '../../../contracts/units.ts';
 import { absolutePath } from '../../../lib/input-file.ts';
 import type { Context } from '../../context.ts';
 import { exitCodes } from '../../exit-codes.ts';
 import { interruptSignal } from '../../interruption.ts';
 import { unaudited } from '../../offer.ts';
-import { table, type CommandResult } from '../../output.ts';
+import { done, table, type CommandResult } from '../../output.ts';
 
 const progressStepBytes = 100 * mib;
 
@@ -27,13 +29,25 @@ async function add(
     lines: [`added; use it with \`novacron vm create NAME ${flag} ${image.path} --memory 2G\``] };
 }
 
+const none = 'no images; add one with `novacron image add`';
+const columns = ['NAME', 'FORMAT', 'DISK', 'FILE', 'PATH'];
+const cellsOf = ({ name, format, virtualBytes, fileBytes, path }: StoredImage): string[] => [
+  name, format ?? '-', virtualBytes === null ? '-' : formatBytes(virtualBytes),
+  formatBytes(fileBytes), path,
+];
+
 async function list({ client }: Context): Promise<CommandResult> {
   const images = await client.images.list();
-  return { exitCode: exitCodes.ok, fields: { images },
-    lines: images.length === 0 ? ['no images; add one with `novacron image add`'] : table(
-      ['NAME', 'FORMAT', 'DISK', 'FILE', 'PATH'],
-      images.map(({ name, format, virtualBytes, fileBytes, path }) => [name, format ?? '-',
-        virtualBytes === null ? '-' : formatBytes(virtualBytes), formatBytes(fileBytes), path])) };
+  return done({ images }, ...(images.length === 0 ? [none] : table(columns, images.map(cellsOf))));
+}
+
+export function addHostImageCommands({ offer }: Context): void {
+  offer(listImages, ({ images, notes }) => done({ images, notes },
+    ...(images.length === 0 ? [none]
+      : table(['HOST', ...columns], images.map((one) => [one.host, ...cellsOf(one)]))),
+    ...notes.map((note) => `some may be missing: ${note}`)));
+  offer(deleteImage, ({ changed }, { host, path }) =>
+    done({ host, path, changed }, `${path} is deleted from ${host}`));
 }
 
 export function addImageCommands(program: Command, context: Context): void {

@@ -1,7 +1,7 @@
 /** The audit records of one request: its intent before it acts, then its end or its refusal. */
 import { auditedFailure, auditedInput } from '../../../contracts/api/audit.ts';
 import type { AuditOutcome, NewRecord } from '../../../contracts/api/audit.ts';
-import type { Operation, Trail } from '../operation.ts';
+import type { LateEnd, Operation, Trail } from '../operation.ts';
 import { statusOf } from '../problem.ts';
 import type { Services } from '../services.ts';
 
@@ -14,6 +14,7 @@ export function trailsOf({ audit, log, limits }: Services): (row: Action, path: 
     const record: Omit<NewRecord, 'outcome'> =
       { via: 'api', actor: '', action: row.id, input: auditedInput(path) };
     let hasBegun = false;
+    let lateEnd: Promise<LateEnd> | undefined;
     const write = (outcome: AuditOutcome, more?: Partial<NewRecord>): Promise<void> =>
       audit.appendSoon({ ...record, outcome, ...more })
         .catch((error: unknown) => log.error({ err: error, ...record, outcome }, 'audit failed'));
@@ -30,8 +31,10 @@ export function trailsOf({ audit, log, limits }: Services): (row: Action, path: 
       end: async (result) => {
         if (!hasBegun) return;
         const { workflowId } = result as { readonly workflowId?: string };
-        await (row.isLong ? write('accepted', { workflowId }) : write('succeeded'));
+        await (row.isLong || lateEnd ? write('accepted', { workflowId }) : write('succeeded'));
+        void lateEnd?.then((end) => write(end.outcome, end));
       },
+      endLater: (ending) => { lateEnd = ending; },
       refusedBy: async (detail) => {
         if (hasBegun) await write('refused', { detail });
       },

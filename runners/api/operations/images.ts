@@ -1,36 +1,42 @@
-/** Images, through the hosts' runners. `novacron image` works on its own machine's files. */
+/** An upload, which the server passes on to a host's runner. */
 import { randomUUID } from 'node:crypto';
+import type { Socket } from 'node:net';
 import { z } from 'zod';
+import { lastReplyToUpload } from '../../../client/host-socket.ts';
 import { changeImageOn, readImages } from '../../../client/host-status/inventory.ts';
-import { text } from '../../../contracts/api/requests.ts';
-import { change } from '../../../contracts/api/resources.ts';
-import { hostImages, imageUpload } from '../../../contracts/status/inventory.ts';
-import { httpOperation, type Operation } from '../operation.ts';
+import { auditedFailure } from '../../../contracts/api/audit.ts';
+import { CodedError } from '../../../contracts/failures.ts';
+import { imageUpload } from '../../../contracts/status/inventory.ts';
+import { httpOperation, type Call, type LateEnd } from '../operation.ts';
 
-export const imageOperations: readonly Operation[] = [
-  httpOperation({
-    id: 'listImages', route: 'GET /v1/images', access: 'read', resource: 'cluster',
-    summary: 'List the disk and ISO images of the hosts', cli: ['image list'],
-    output: hostImages, run: readImages,
-  }),
-  httpOperation({
-    id: 'openUpload', route: 'POST /v1/hosts/{host}/images', access: 'operate', resource: 'cluster',
-    summary: 'Upload an image: send it on a WebSocket to /v1/console?ticket=… within 10 s',
-    cli: ['image add'], input: imageUpload.shape, output: z.object({ ticket: z.string() }),
-    run: async (call, { host, ...image }) => {
-      const stream = await changeImageOn(call, host, { version: 1, op: 'upload', ...image });
-      const { consoles, identities } = call.services;
-      const verify = () => identities.ofRequest(call.http);
-      return { ticket: consoles.issueTicket({ name: randomUUID(), stream, verify }) };
-    },
-  }),
-  httpOperation({
-    id: 'deleteImage', route: 'DELETE /v1/hosts/{host}/images', access: 'operate',
-    resource: 'cluster', summary: 'Delete an image of a host; VMs keep their disks',
-    cli: ['image delete'], input: { path: text }, output: change,
-    run: async (call, { host, path }) => {
-      (await changeImageOn(call, host, { version: 1, op: 'delete-image', path })).destroy();
-      return { changed: true };
-    },
-  }),
-];
+/** Otherwise a VM's host would decide which of the two it gets. */
+async function refuseTaken(call: Call, name: string): Promise<void> {
+  const taken = (await readImages(call)).images.find((one) => one.name === name);
+  if (taken === undefined) return;
+  throw new CodedError('input/invalid',
+    `${name} exists on ${taken.host}; choose another name, or delete it from every host`);
+}
+
+async function endOf(stream: Socket, host: string): Promise<LateEnd> {
+  const reply = await lastReplyToUpload(stream);
+  if (reply?.ok) return { outcome: 'succeeded' };
+  if (reply) return { outcome: 'failed', ...auditedFailure(reply.failure) };
+  const when = `before ${host} confirmed the image`;
+  return stream.readableEnded || stream.errored
+    ? { outcome: 'failed', code: 'host/unreachable', detail: `the connection ended ${when}` }
+    : { outcome: 'cancelled', detail: `the sender left ${when}` };
+}
+
+export const uploadImage = httpOperation({
+  id: 'uploadImage', route: 'POST /v1/hosts/{host}/images', access: 'operate', resource: 'cluster',
+  summary: 'Upload an image: send it on a WebSocket to /v1/console?ticket=… within 10 s',
+  cli: ['image add'], input: imageUpload.shape, output: z.object({ ticket: z.string() }),
+  run: async (call, { host, ...image }) => {
+    await refuseTaken(call, image.name);
+    const stream = await changeImageOn(call, host, { version: 1, op: 'upload', ...image });
+    call.trail.endLater(endOf(stream, host));
+    const { consoles, identities } = call.services;
+    const verify = () => identities.ofRequest(call.http);
+    return { ticket: consoles.issueTicket({ name: randomUUID(), stream, verify }) };
+  },
+});

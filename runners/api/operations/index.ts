@@ -8,21 +8,21 @@ import { auditHandlers, auditOperations } from './audit.ts';
 import { clusterHandlers, receiveAlerts } from './cluster.ts';
 import { consoleOperations } from './consoles.ts';
 import { emailHandlers } from './email.ts';
-import { imageOperations } from './images.ts';
+import { uploadImage } from './images.ts';
 import { createProjectVm, projectHandlers } from './projects.ts';
 import { providerOperations } from './provider.ts';
 import { recoveryHandlers, recoveryOperations } from './recovery.ts';
-import { runOperations } from './runs.ts';
+import { runHandlers, runOperations } from './runs.ts';
 import { vmHandlers } from './vms.ts';
 
 const handlers = handlersByDefinition([
   ...accessHandlers, ...auditHandlers, ...clusterHandlers, ...projectHandlers, ...recoveryHandlers,
-  ...vmHandlers, ...emailHandlers,
+  ...vmHandlers, ...emailHandlers, ...runHandlers,
 ]);
 
 export const operations: readonly Operation[] = [
   ...Object.entries<Definition>(definitions)
     .map(([id, definition]) => rowOfDefinition(id, definition, handlers.get(definition))),
   ...accessOperations, ...providerOperations, ...auditOperations, ...consoleOperations,
-  ...recoveryOperations, ...runOperations, ...imageOperations, createProjectVm, receiveAlerts,
+  ...recoveryOperations, ...runOperations, uploadImage, createProjectVm, receiveAlerts,
 ].toSorted((a, b) => a.path.localeCompare(b.path, 'en'));

@@ -2,12 +2,14 @@
 import { Readable } from 'node:stream';
 import type { WorkflowExecutionInfo } from '@temporalio/client';
 import { streamSSE } from 'hono/streaming';
-import { z } from 'zod';
-import { change, operationView, runningOperation } from '../../../contracts/api/resources.ts';
-import type { OperationView } from '../../../contracts/api/resources.ts';
+import type { Backend } from '../../../client/backend.ts';
+import type { ResultOf } from '../../../client/definition.ts';
+import { cancelCreation, listOperations } from '../../../client/operations/tasks.ts';
+import { operationView, type OperationView } from '../../../contracts/api/resources.ts';
 import { CodedError } from '../../../contracts/failures.ts';
-import { onlyReads } from '../../../contracts/run-end.ts';
+import { readOnlyWorkflows } from '../../../contracts/run-end.ts';
 import { createVmType } from '../../../contracts/vm-lifecycle.ts';
+import { serve, type Handler } from '../defined.ts';
 import { afterResponse } from '../limits/caller-limits.ts';
 import { httpOperation, type Call, type Operation } from '../operation.ts';
 import { subjectOfRun } from '../resource.ts';
@@ -15,8 +17,8 @@ import { findRun, idOfRun, memoOf, viewOfRun } from '../workflow-runs.ts';
 
 const pollEveryMs = 500;
 const listedCountMax = 200;
-/** A project's runs may come after many of other projects. */
-const searchedCountMax = 10_000;
+/** One page. Temporal cannot filter by project, which is in a run's memo or only in the ledger. */
+const searchedCountMax = 1_000;
 
 const read = async (call: Call, id: string): Promise<OperationView> =>
   operationView.parse(await viewOfRun(call, await findRun(call.backend, id)));
@@ -41,42 +43,41 @@ async function watch(call: Call, id: string): Promise<Response> {
   });
 }
 
-async function listRunning({ backend, may }: Call) {
-  const runs = (await backend.temporal()).workflow.list({ query: "ExecutionStatus = 'Running'" });
-  const shown = async (run: WorkflowExecutionInfo) => {
-    if (onlyReads(run.type)) return [];
-    const subject = await subjectOfRun(backend, run);
-    return !may(subject.project) ? [] : [{
-      id: idOfRun(run), kind: run.type, workflowId: run.workflowId, actor: memoOf(run).actor,
-      startedAtMs: run.startTime.getTime(), ...subject,
-    }];
-  };
-  const running = await Readable.from(runs).take(searchedCountMax)
-    .flatMap(shown, { concurrency: 16 }).take(listedCountMax).toArray();
-  return { running };
+async function readRunning(backend: Backend) {
+  const query = ["ExecutionStatus = 'Running'",
+    ...readOnlyWorkflows.map((type) => `WorkflowType != '${type}'`)].join(' AND ');
+  const { workflow } = await backend.temporal();
+  const runs: WorkflowExecutionInfo[] = [];
+  for await (const run of workflow.list({ query, pageSize: searchedCountMax })) {
+    if (runs.push(run) === searchedCountMax) break;
+  }
+  const rowOf = async (run: WorkflowExecutionInfo) => ({
+    id: idOfRun(run), kind: run.type, workflowId: run.workflowId, actor: memoOf(run).actor,
+    startedAtMs: run.startTime.getTime(), ...await subjectOfRun(backend, run),
+  });
+  return await Readable.from(runs).map(rowOf, { concurrency: 16 })
+    .toArray() as ResultOf<typeof listOperations>['running'];
 }
 
-/** Migrations, drills and the like have their own operations, with their own rights. */
-async function cancelCreation({ backend }: Call, id: string) {
-  const { type, status, workflowId, runId } = await findRun(backend, id);
-  if (type !== createVmType) throw new CodedError('input/invalid', `${workflowId} creates no VM`);
-  const changed = status.name === 'RUNNING';
-  if (changed) await (await backend.temporal()).workflow.getHandle(workflowId, runId).cancel();
-  return { changed };
-}
+export const runHandlers: readonly Handler[] = [
+  serve(listOperations, async ({ backend, services, may }) => {
+    const all = await services.shared('running', () => readRunning(backend));
+    const own = all.filter(({ project }) => may(project));
+    return {
+      running: own.slice(0, listedCountMax),
+      isComplete: own.length <= listedCountMax && all.length < searchedCountMax,
+    };
+  }),
+  serve(cancelCreation, async ({ backend }, { operation }) => {
+    const { type, status, workflowId, runId } = await findRun(backend, operation);
+    if (type !== createVmType) throw new CodedError('input/invalid', `${workflowId} creates no VM`);
+    const changed = status.name === 'RUNNING';
+    if (changed) await (await backend.temporal()).workflow.getHandle(workflowId, runId).cancel();
+    return { changed };
+  }),
+];
 
 export const runOperations: readonly Operation[] = [
-  httpOperation({
-    id: 'listOperations', route: 'GET /v1/operations', access: 'read', inProjects: true,
-    resource: 'projects', summary: `List the newest ${listedCountMax} running operations`,
-    output: z.object({ running: z.array(runningOperation) }), run: listRunning,
-  }),
-  httpOperation({
-    id: 'cancelCreation', route: 'POST /v1/operations/{operation}/cancel', access: 'operate',
-    resource: 'operation', inProjects: true,
-    summary: 'Cancel the creation of a VM, and remove what it has made', output: change,
-    run: (call, { operation: id }) => cancelCreation(call, id),
-  }),
   httpOperation({
     id: 'getOperation', route: 'GET /v1/operations/{operation}', access: 'read', inProjects: true,
     resource: 'operation',

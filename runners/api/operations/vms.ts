@@ -2,7 +2,7 @@
 import { listMigrations, migrateVm } from '../../../client/operations/migrations.ts';
 import { getVmUsage } from '../../../client/operations/monitoring.ts';
 import { labelVm } from '../../../client/operations/placement.ts';
-import { editVm, listVms } from '../../../client/operations/vms.ts';
+import { editVm, listAddresses, listVms } from '../../../client/operations/vms.ts';
 import { readEntry } from '../../../client/vms.ts';
 import { apiLimits } from '../../../contracts/api/requests.ts';
 import { CodedError } from '../../../contracts/failures.ts';
@@ -10,9 +10,15 @@ import { guard, tracked, type Handler } from '../defined.ts';
 import { isMember, refuseForeignEdit } from '../member-limits.ts';
 import { projectAt } from '../resource.ts';
 
+/** However many pages are open, lists ask a guest no more often than this. */
+const addressesFreshMs = 25_000;
+
 export const vmHandlers: readonly Handler[] = [
   guard(listVms, async (call, input) =>
     (await listVms.run(call, input)).filter(({ entry }) => call.may(entry.spec.project))),
+  guard(listAddresses, async (call) =>
+    (await call.services.shared('addresses', () => listAddresses.run(call, {}), addressesFreshMs))
+      .filter(({ project }) => call.may(project))),
   guard(editVm, async (call, input) => {
     await refuseForeignEdit(call, input.changes);
     return editVm.run(call, input);

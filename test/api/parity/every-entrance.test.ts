@@ -15,7 +15,7 @@ afterAll(() => api.close());
 /** The recording cluster lacks what these need, so all entrances refuse their samples alike. */
 const refusals: Record<string, string> = {
   deleteBranch: 'repository/no-point', deleteSnapshot: 'repository/no-point', forgetVm: 'ownership/refused',
-  getHostResources: 'host/outdated',
+  getHostResources: 'host/outdated', deleteImage: 'host/outdated',
   getEdgeHost: 'host/unknown', undoRetention: 'input/invalid', upgradeRepository: 'input/invalid', testEmail: 'email/unknown',
 };
 
@@ -71,7 +71,7 @@ let requestCount = 0;
 /** Returns the code of the refusal, if any. */
 async function expectParity(id: string, definition: Definition, given: Input): Promise<string | undefined> {
   const { answer, fields, present = (result) => result, runsIn, resource } = definition;
-  const input = plain({ ...given, ...(answer.kind === 'run' && 'request' in fields && { request: `k${requestCount += 1}` }) });
+  const input = JSON.parse(JSON.stringify({ ...given, ...(answer.kind === 'run' && 'request' in fields && { request: `k${requestCount += 1}` }) }));
   const about = JSON.stringify(input);
   let result: unknown;
   const ofClient = await observe(id, definition, () => (contextFor(definition).client.operations as any)[id](input)

@@ -33,7 +33,7 @@ const kindOf = (id: string): string => (id.includes('standby') ? 'standby' : id.
 const runId = randomUUID();
 const temporal = fakeTemporal({
   describe: (id) => ({
-    runId, type: kindOf(id) === 'drill' ? 'runDrill' : 'rollOut', memo: writes.findLast((one) => one.workflowId === id)?.memo,
+    runId, type: { drill: 'runDrill', create: 'createVm' }[kindOf(id)] ?? 'rollOut', memo: writes.findLast((one) => one.workflowId === id)?.memo,
     ...(id === 'drill/shop/r1' && { status: { name: 'TERMINATED' } }),
   }),
   query: (id) => states[kindOf(id)], update: (id) => states[kindOf(id)],

@@ -1,4 +1,5 @@
 /** An input for every operation, and the same input as a command line and as a request. */
+import { randomUUID } from 'node:crypto';
 import { flagName } from '../../../cli/offer.ts';
 import { commandPathOf, type Definition } from '../../../client/definition.ts';
 import { hasBody, parametersOf } from '../../../contracts/api/operation.ts';
@@ -100,6 +101,8 @@ const samples: Record<string, Sample> = {
     server: '127.0.0.1:2525', from: 'vms@example.net', to: ['ops@example.net'], tls: 'implicit', user: undefined, password: undefined, ca: undefined,
   } },
   removeDnsZone: { values: { zone: 'example.org' } },
+  deleteImage: { values: { path: 'a.iso' } },
+  cancelCreation: { values: { operation: `${btoa('create/db/r1')}.${randomUUID()}` } },
   setFlag: flag, resetFlag: flag, reportPaths: ofNow, reportAnomalies: ofNow,
   deployFunction: { values: { host: hosts }, words: ({ name }) => `function deploy ${name} f.wat` },
   listAudit: paged, listEvents: paged, endSessions: { needs: ['user'] },

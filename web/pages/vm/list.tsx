@@ -14,6 +14,16 @@ import { BulkActions } from './bulk.tsx';
 export const useVms = (input: { host?: string } = {}) =>
   useRead('listVms', input, (vms = []) => Math.max(3_000, 6 * vms.length));
 
+/** The addresses that guests report replace the static ones. A list does not wait for them. */
+export function useReportedAddresses(listed: readonly Vm[] | undefined) {
+  const { data, failure } = useRead('listAddresses', {}, 30_000);
+  const vms = useMemo(() => {
+    const byVm = new Map(data?.map(({ vm, addresses }) => [vm, addresses]));
+    return listed?.map((one) => ({ ...one, addresses: byVm.get(one.vm) ?? one.addresses })) ?? [];
+  }, [listed, data]);
+  return { vms, failure, isLoading: (data ?? failure) === undefined };
+}
+
 export const wordsOfVm = ({ vm, state, host, project, addresses, labels }: Vm): string =>
   `${vm} state=${state} host=${host ?? ''} project=${project ?? ''} ${addresses.join(' ')} ${
     labelsText(labels)}`;
@@ -30,12 +40,16 @@ export const vmColumns: Record<string, (vm: Vm) => ComponentChildren> = {
   State: ({ state }) => <Badge state={state} />,
   Host: ({ host, cloud }) => cloud ?? <HostLink host={host} />,
   Size: ({ vcpuCount, memoryBytes }) => `${vcpuCount} vCPU, ${sizeText(memoryBytes)}`,
-  'Static address': ({ addresses }) => addresses.join(', '),
+  Address: ({ addresses }) => addresses.join(', '),
   Project: ({ project }) => project,
   Repository: ({ repository }) => repository,
 };
 
-export function VmList({ vms, empty }: { vms: readonly Vm[]; empty: string }) {
+/** A tick does not pass to a later VM of the same name. */
+const idOf = ({ vm, createdAtMs }: Vm): string => `${vm} ${createdAtMs}`;
+
+export function VmList({ vms: listed, empty }: { vms: readonly Vm[]; empty: string }) {
+  const { vms } = useReportedAddresses(listed);
   const [[filter, setFilter], [order, setOrder]] = [useState(''), useState('name')];
   const [ticked, setTicked] = useState<ReadonlySet<string>>(new Set());
   const may = useMay();
@@ -44,15 +58,15 @@ export function VmList({ vms, empty }: { vms: readonly Vm[]; empty: string }) {
   const rows = useMemo(() => sorted.filter(matcher(filter, wordsOfVm)), [sorted, filter]);
   const own = rows.filter(({ project }) => may('startVm', project));
   // What the filter hides is never acted on.
-  const selected = own.filter(({ vm }) => ticked.has(vm));
+  const selected = own.filter((one) => ticked.has(idOf(one)));
   const hasAll = selected.length === own.length;
-  const toggle = (vm: string): void => setTicked(
-    new Set(ticked.has(vm) ? [...ticked].filter((one) => one !== vm) : [...ticked, vm]));
-  const VM = ({ vm, project }: Vm) => (
+  const toggle = (id: string): void => setTicked(
+    new Set(ticked.has(id) ? [...ticked].filter((one) => one !== id) : [...ticked, id]));
+  const VM = (one: Vm) => (
     <span class="check">
-      {may('startVm', project) && <input type="checkbox" aria-label={`Select ${vm}`}
-        checked={ticked.has(vm)} onChange={() => toggle(vm)} />}
-      <VmLink vm={vm} />
+      {may('startVm', one.project) && <input type="checkbox" aria-label={`Select ${one.vm}`}
+        checked={ticked.has(idOf(one))} onChange={() => toggle(idOf(one))} />}
+      <VmLink vm={one.vm} />
     </span>
   );
   return (
@@ -71,7 +85,7 @@ export function VmList({ vms, empty }: { vms: readonly Vm[]; empty: string }) {
         {own.length > 0 && (
           <label class="check">
             <input type="checkbox" checked={hasAll}
-              onChange={() => setTicked(new Set(hasAll ? [] : own.map(({ vm }) => vm)))} />
+              onChange={() => setTicked(new Set(hasAll ? [] : own.map(idOf)))} />
             Select all
           </label>
         )}

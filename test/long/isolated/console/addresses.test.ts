@@ -21,5 +21,8 @@ describePage('a Debian guest', {}, (web) => {
     await web.click('button', 'Create VM');
     await web.page.locator('dd', { hasText: '198.18.1.60/24' }).waitFor({ timeout: debianBootMsMax });
     expect(await web.lab.ok('vm', 'addresses', 'debian')).toMatch(/198.18.1.60\/24 +eth0 +agent/);
+    expect(await web.lab.ok('vm', 'addresses')).toMatch(/debian .*198.18.1.60/);
+    await web.open('search/198.18.1.60');
+    await web.row('debian').waitFor();
   }, buildMsMax);
 });
