@@ -9,10 +9,13 @@ export type Failure = NonNullable<Operation['failure']>;
 
 export class ApiError extends Error {
   readonly failure: Failure;
+  /** The server or what it depends on is away, and the same request may work later. */
+  readonly isOutage: boolean;
 
-  constructor(failure: Failure) {
+  constructor(failure: Failure, isOutage = false) {
     super(failure.message);
     this.failure = failure;
+    this.isOutage = isOutage;
   }
 }
 
@@ -44,7 +47,7 @@ export async function request<T>(
   const answer: unknown = await response?.json().catch(() => null) ?? null;
   if (response === null || answer === null) {
     throw new ApiError({ code: '', message: 'The API server does not respond', detail: '',
-      remedy: 'Check your connection, and that the server runs.' });
+      remedy: 'Check your connection, and that the server runs.' }, true);
   }
   if (response.ok) return answer as T;
   // A bulk action can reach the rate limit, which refuses a request before it acts.
@@ -53,13 +56,14 @@ export async function request<T>(
   }
   if (response.status === 401) events.dispatchEvent(new Event('signed-out'));
   const { title: message, code, detail, remedy } = answer as Problem;
-  throw new ApiError({ message, code, detail, remedy });
+  throw new ApiError({ message, code, detail, remedy },
+    response.status > 500 || response.status === 429);
 }
 
 export const change = <T>(method: string, path: string, body?: object): Promise<T> =>
   request<T>(method, path, body).finally(refresh);
 
-/** Waits for the end of a long operation. Throws its failure. */
+/** Waits for the end of a long operation, also through an outage. Throws its failure. */
 export async function follow(
   started: Operation, onProgress?: (operation: Operation) => void,
 ): Promise<Operation> {
@@ -67,7 +71,13 @@ export async function follow(
   while (operation.state === 'running') {
     onProgress?.(operation);
     await sleep(700);
-    operation = await request('GET', `operations/${operation.id}`);
+    try {
+      operation = await request('GET', `operations/${operation.id}`);
+    } catch (error) {
+      if (!(error as ApiError).isOutage) throw error;
+      operation = { ...operation, progress: { isReconnecting: true } };
+      await sleep(2_000);
+    }
   }
   refresh();
   if (operation.failure) throw new ApiError(operation.failure);

@@ -83,8 +83,11 @@ export class OpenPoint {
         next.enqueue(chunk);
       } });
       await ReadableStream.from(contentOf(fish, path, file)).pipeThrough(keepOpen)
-        // The rest of an abandoned answer would be read as the next one.
-        .pipeTo(open(file)).catch(() => this.close());
+        .pipeTo(open(file)).catch((error: unknown) => {
+          // The rest of an abandoned answer would be read as the next one.
+          this.close();
+          throw error;
+        });
     });
   }
 }

@@ -63,19 +63,24 @@ export const outlooks: Readonly<Record<string, string>> = {
   'past-deadline': 'At this rate the migration misses its deadline.',
 };
 
+/** Other phases have no heartbeat, or keep an old one whose figures no longer hold. */
+const transferOf = ({ phase, progress }: MigrationStatus) =>
+  (/copy|switchover/.test(phase) ? progress : null);
+
 function Running({ migration: { status, percent, etaMs, lastFailure } }: { migration: Migration }) {
-  const { progress, policy, waitingFor, warnings = [] } = status;
+  const { policy, waitingFor, warnings = [] } = status;
+  const progress = transferOf(status);
   const warning = lastFailure ?? outlooks[progress?.outlook ?? ''];
   return (
     <>
       <Meter label="Migration" value={percent} />
       <Facts large of={{
         'Progress': `${Math.floor(percent)} %`, 'Time left': spanText(etaMs),
-        'Expected downtime': <>
-          {spanText(progress?.estimatedDowntimeMs)}{' '}
+        'Expected downtime': progress && <>
+          {spanText(progress.estimatedDowntimeMs)}{' '}
           <small>budget {spanText(policy.downtimeBudgetMs)}</small>
         </>,
-        'Sent': sizeText(progress?.bytesOnWire ?? 0),
+        'Sent': progress && sizeText(progress.bytesOnWire),
         'Bandwidth limit':
           policy.bandwidthBytesPerSecond > 0 && rateText(policy.bandwidthBytesPerSecond),
       }} />
@@ -138,9 +143,9 @@ export function MigrationPage({ id }: { id: string }) {
   // The cluster keeps no history of rates, so the chart starts when the page opens.
   const [samples, setSamples] = useState<RateSample[]>([]);
   useEffect(() => {
-    // Later phases keep the last heartbeat, whose rates no longer hold.
-    if (!status?.progress || !status.phase.includes('copy')) return;
-    const { sendBytesPerSecond: sent, dirtyBytesPerSecond: dirtied } = status.progress;
+    const progress = status && transferOf(status);
+    if (!progress) return;
+    const { sendBytesPerSecond: sent, dirtyBytesPerSecond: dirtied } = progress;
     setSamples([...samples.slice(-sampleCountMax), { atMs: Date.now(), sent, dirtied }]);
   }, [status]);
   return (

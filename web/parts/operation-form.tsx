@@ -64,9 +64,10 @@ export const More = ({ children }: Parent) =>
 
 /** A creation reports the disk that it copies, or the image that it fetches. */
 export function Progress({ operation }: { operation: Operation }) {
-  const { disk, fetching, percent = operation.percent } =
-    { ...operation.progress } as Partial<CreateProgress>;
-  const step = fetching ? `Fetching ${fetching}` : disk ? `Copying ${disk}` : 'Working';
+  const { disk, fetching, isReconnecting, percent = operation.percent } =
+    { ...operation.progress } as Partial<CreateProgress & { isReconnecting: true }>;
+  const step = isReconnecting ? 'Reconnecting'
+    : fetching ? `Fetching ${fetching}` : disk ? `Copying ${disk}` : 'Working';
   return (
     <div class="field whole">
       <progress aria-label="Progress" max={100} value={percent} />

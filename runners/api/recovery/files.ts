@@ -3,6 +3,7 @@ import { locatePoint } from '../../../client/recovery/files.ts';
 import { auditedInput } from '../../../contracts/api/audit.ts';
 import { pointFolder } from '../../../contracts/api/points.ts';
 import { text } from '../../../contracts/api/requests.ts';
+import { CodedError, failures } from '../../../contracts/failures.ts';
 import { parsePointText } from '../../../contracts/recovery/restore.ts';
 import type { GuestFile } from '../../../lib/guest-files/entries.ts';
 import { requireLibguestfs } from '../../../lib/guest-files/helper-guest.ts';
@@ -39,20 +40,31 @@ function headersOf({ name, type, sizeBytes }: GuestFile, vm: string): Record<str
 }
 
 async function download(call: Call, input: Input): Promise<Response> {
-  const { services: { audit, limits, openPoints }, principal, http } = call;
+  const { services: { audit, limits, log, openPoints }, principal, http } = call;
   const { source, place } = await find(call, input);
   // A browser saves only a GET as a stream, and those leave no record by themselves.
-  await audit.append({
+  const record = {
     via: 'api', actor: principal.name, address: limits.proxies.addressOf(http),
-    action: 'downloadFile', input: auditedInput(input), outcome: 'accepted',
+    action: 'downloadFile', input: auditedInput(input),
+  } as const;
+  await audit.append({ ...record, outcome: 'accepted' });
+  const { promise, resolve, reject } = Promise.withResolvers<Response>();
+  const send = async () => openPoints.open(source).send(place, (file) => {
+    const { readable, writable } = new TransformStream<Buffer, Buffer>();
+    resolve(new Response(readable, { headers: headersOf(file, input.vm) }));
+    return writable;
   });
-  return new Promise((resolve, reject) => {
-    openPoints.open(source).send(place, (file) => {
-      const { readable, writable } = new TransformStream<Buffer, Buffer>();
-      resolve(new Response(readable, { headers: headersOf(file, input.vm) }));
-      return writable;
-    }).catch(reject);
-  });
+  // A browser shows no cause, so the log does. Any other error is the caller's leaving.
+  send().catch(async (error: unknown) => {
+    reject(error);
+    if (!(error instanceof CodedError)) return;
+    // The cause names the guest's files, and only admins see a record's input.
+    await audit.appendSoon({
+      ...record, outcome: 'failed', code: error.code, detail: failures[error.code].message,
+      input: auditedInput({ ...input, cause: error.detail }),
+    });
+  }).catch((error: unknown) => log.error({ err: error }, 'audit failed'));
+  return promise;
 }
 
 export const fileOperations: readonly Operation[] = [

@@ -4,7 +4,7 @@ import type { PointFolder } from '../../../contracts/api/points.ts';
 import { url } from '../../api.ts';
 import { sizeText, timeText } from '../../format.ts';
 import { requestOf, useRead, type Input } from '../../operations.ts';
-import { Choice, goTo } from '../../parts/actions.tsx';
+import { Choice, Field, goTo, useSubmit } from '../../parts/actions.tsx';
 import { Card, Empty, Heading, Loaded, Table } from '../../parts/layout.tsx';
 
 type Place = Input<'listFiles'>;
@@ -33,6 +33,7 @@ function Path({ place, path }: { place: Place; path: string }) {
 function Folder({ place, listing }: { place: Place; listing: Listing }) {
   const { entries, entryCount, warnings, folder: path } = listing;
   const at = (name: string): Place => ({ ...place, path: `${path.replace(/\/$/, '')}/${name}` });
+  const { onSubmit } = useSubmit(async ({ name = '' }) => goTo(filesLink(at(name))));
   const rows =
     entries.toSorted((a, b) => Number(b.type === 'folder') - Number(a.type === 'folder'));
   return (
@@ -54,8 +55,11 @@ function Folder({ place, listing }: { place: Place; listing: Listing }) {
           && <div class="actions"><Download place={at(name)} label="Download" name={name} /></div>,
       }} />
       {entryCount > entries.length && (
-        <small>These are the first {entries.length} of {entryCount} entries. The download of the
-          folder has them all.</small>
+        <form class="bar" onSubmit={onSubmit}>
+          <Field label="Name of another entry" name="name" isRequired help={`These are the first ${
+            entries.length} of ${entryCount}. The download of the folder has them all.`} />
+          <button>Open</button>
+        </form>
       )}
     </Card>
   );

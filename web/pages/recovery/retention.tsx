@@ -51,7 +51,8 @@ interface Scope {
   readonly vm?: string;
 }
 
-function Change({ scope, tiers }: { scope: Scope; tiers: string | undefined }) {
+function Change({ scope, rules }: { scope: Scope; rules: Answer<'showRetention'>['rules'] }) {
+  const tiers = rules[0]?.tiers;
   const [isOpen, setOpen] = useState(false);
   return (
     <>
@@ -63,6 +64,10 @@ function Change({ scope, tiers }: { scope: Scope; tiers: string | undefined }) {
           <Field label="Keep" name="tiers" value={tiers} isRequired help={'For example, '
             + 'all:1h,daily:7,monthly:12 keeps every point for an hour, 7 daily and 12 monthly '
             + 'ones. "inherit" removes the rule of a VM or a label.'} />
+          {scope.vm && rules.filter((rule) => rule.scope === 'label').map((rule) => (
+            <p class="problem warn">A VM's own rule replaces all others. If {scope.vm} has or had
+              the label {rule.name}, it no longer keeps this: {tiersText(rule.tiers)}.</p>
+          ))}
           {scope.vm === undefined && (
             <More><Field label="Only for VMs with this label" name="label" hint="tier=db" /></More>
           )}
@@ -89,7 +94,7 @@ export function Retention(scope: Scope) {
   const pending = retention.data?.replaced.at(-1);
   return may('showRetention') && (
     <Card title="Retention" aside={retention.data && may('setRetention')
-      && <Change scope={scope} tiers={rules[0]?.tiers} />}>
+      && <Change scope={scope} rules={rules} />}>
       <Loaded from={retention}>
         {() => <Rules of={rules} />}
       </Loaded>

@@ -1,10 +1,10 @@
 /** One operation on many VMs. Each is its own request, with its own authorisation and record. */
 import type { ComponentChildren } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { failureOf } from '../../api.ts';
+import { failureOf, request } from '../../api.ts';
 import { countText } from '../../format.ts';
-import { perform, useMay } from '../../operations.ts';
-import { Close, Confirmation, Dialog, useSubmit } from '../../parts/actions.tsx';
+import { perform, requestOf, useMay } from '../../operations.ts';
+import { Close, Confirmation, Dialog, useStayOpen, useSubmit } from '../../parts/actions.tsx';
 import { Meter } from '../../parts/charts.tsx';
 import { LabelsField, readLabels } from '../../parts/labels.tsx';
 import { Problem, Table } from '../../parts/layout.tsx';
@@ -41,8 +41,8 @@ const kinds: readonly Kind[] = [
     fields: <><p>Their disks are deleted too.</p><Confirmation word="delete" /></> },
 ];
 
-type Job = Kind & { readonly names: readonly string[] };
-type End = { readonly vm: string; readonly failure: Failure | null };
+type Job = Kind & { readonly vms: readonly Vm[] };
+type End = { readonly of: Vm; readonly failure: Failure | null };
 
 function Ends({ ends, count }: { ends: readonly End[]; count: number }) {
   const failed = ends.filter(({ failure }) => failure);
@@ -55,28 +55,38 @@ function Ends({ ends, count }: { ends: readonly End[]; count: number }) {
         {ends.length < count && ' Keep this window open.'}
       </p>
       {failed.length > 0 && <Table rows={failed} columns={{
-        VM: ({ vm }) => vm, Problem: ({ failure }) => `${failure?.message}: ${failure?.detail}`,
+        VM: ({ of }) => of.vm,
+        Problem: ({ failure }) => [failure?.message, failure?.detail].filter(Boolean).join(': '),
       }} />}
     </>
   );
 }
 
-function JobForm({ job: { id, label, fields, names } }: { job: Job }) {
+/** A VM can wait long for its turn. */
+async function performOn({ vm, createdAtMs }: Vm, id: Kind['id'], input: object): Promise<void> {
+  const now = await request<Vm>(...requestOf('getVm', { vm }));
+  if (now.createdAtMs !== createdAtMs) throw new Error('Another VM has this name now');
+  await perform(id, { ...input, vm });
+}
+
+function JobForm({ job: { id, label, fields, vms } }: { job: Job }) {
   const [ends, setEnds] = useState<readonly End[]>();
-  const waiting = useRef([...names]).current;
+  const [waiting, input] = [useRef<Vm[]>([]).current, useRef<object>(null)];
   useEffect(() => () => void waiting.splice(0), []);
   const { isBusy, failure, onSubmit } = useSubmit(async (form) => {
-    const input =
+    const given = input.current ??=
       { ...inputOf(id, form), ...(id === 'labelVm' && { set: readLabels(form['labels']) }) };
-    setEnds([]);
+    waiting.push(...ends?.filter((end) => end.failure).map(({ of }) => of) ?? vms);
+    setEnds(ends?.filter((end) => !end.failure) ?? []);
     await Promise.all(Array.from({ length: atOnceCount }, async () => {
       for (let vm = waiting.shift(); vm !== undefined; vm = waiting.shift()) {
-        const end =
-          { vm, failure: await perform(id, { ...input, vm }).then(() => null, failureOf) };
+        const end = { of: vm, failure: await performOn(vm, id, given).then(() => null, failureOf) };
         setEnds((earlier = []) => [...earlier, end]);
       }
     }));
   });
+  useStayOpen(isBusy);
+  const names = vms.map(({ vm }) => vm);
   return (
     <form onSubmit={onSubmit}>
       <p>
@@ -88,6 +98,7 @@ function JobForm({ job: { id, label, fields, names } }: { job: Job }) {
       <div class="actions">
         <Close>{isBusy ? 'Skip the rest' : 'Close'}</Close>
         {!ends && <button class={id === 'deleteVm' ? 'primary danger' : 'primary'}>{label}</button>}
+        {!isBusy && ends?.some((end) => end.failure) && <button>Retry the failed</button>}
       </div>
     </form>
   );
@@ -98,16 +109,15 @@ export function BulkActions({ vms }: { vms: readonly Vm[] }) {
   return (
     <>
       {kinds.map((kind) => {
-        const names = vms.filter((one) => may(kind.id, one.project) && (kind.fits?.(one) ?? true))
-          .map(({ vm }) => vm);
-        return names.length > 0 && (
-          <button aria-haspopup="dialog" onClick={() => setJob({ ...kind, names })}>
+        const fit = vms.filter((one) => may(kind.id, one.project) && (kind.fits?.(one) ?? true));
+        return fit.length > 0 && (
+          <button aria-haspopup="dialog" onClick={() => setJob({ ...kind, vms: fit })}>
             {kind.label}…
           </button>
         );
       })}
       {job && (
-        <Dialog title={`${job.label} ${countText(job.names.length, 'VM')}`}
+        <Dialog title={`${job.label} ${countText(job.vms.length, 'VM')}`}
           onClose={() => setJob(undefined)}><JobForm job={job} /></Dialog>
       )}
     </>

@@ -91,11 +91,22 @@ const DiskAction = ({ spec, disk: { name, cdrom, sizeBytes } }: Props & { disk: 
   );
 };
 
+function insertion(spec: VmSpec, { iso, boots }: Fields): SpecChanges {
+  const { boot, disks } = spec;
+  const cd = freeName('cd', disks);
+  const order = (boot.kind === 'disk' ? boot.order : null) ?? disks.map(({ name }) => name);
+  return {
+    ...added('disks', spec, cd, { sourceImage: iso, cdrom: true }),
+    ...(boots && { 'boot.order': [cd, ...order] }),
+  };
+}
+
 const DiskAdditions = ({ spec }: Props) => (
   <div class="actions">
-    <Edit spec={spec} label="Insert ISO" title={`Add a CD to ${spec.name}`} changes={({ iso }) =>
-      added('disks', spec, freeName('cd', spec.disks), { sourceImage: iso, cdrom: true })}>
+    <Edit spec={spec} label="Insert ISO" title={`Add a CD to ${spec.name}`}
+      changes={(fields) => insertion(spec, fields)}>
       <ImageChoice kind="iso" />
+      {spec.boot.kind === 'disk' && <Check label="Boot from it until it is ejected" name="boots" />}
     </Edit>
     <Edit spec={spec} label="Add disk" title={`Add a disk to ${spec.name}`}
       changes={({ name = freeName('disk', spec.disks), ...fields }) =>

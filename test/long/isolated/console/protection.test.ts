@@ -90,6 +90,8 @@ describePage('protection in the page', { raise: () => RestoreStage.raise(2, { vo
     expect((await web.send('GET /v1/audit?action=downloadFile')).body.items).toHaveLength(2);
     const route = `GET /${await web.control('link', `Download ${log}`).getAttribute('href')}`;
     expect((await web.send(route.replace('incr', 'gone'))).body.code).toBe('files/not-found');
+    await expect.poll(async () => (await web.send('GET /v1/events?action=downloadFile')).body.items, slow)
+      .toMatchObject([{ outcome: 'failed', code: 'files/not-found' }]);
     expect((await sender(web.api.url, await web.newToken('operator'))(route)).status).toBe(403);
   });
 
@@ -105,6 +107,8 @@ describePage('protection in the page', { raise: () => RestoreStage.raise(2, { vo
     });
     expect([(await entry('db-restored')).desired, await redis('GET order')]).toEqual(['running', 'spoilt']);
     await (await web.lab.client.operations.stopVm({ vm: 'db-restored', grace: 0 })).wait();
+    const { out } = await web.lab.novacron('restore', 'db', '--point', '2001-01-01T00:00Z', '--yes', '--restart');
+    expect([out, (await entry()).desired]).toEqual([expect.stringContaining('repository/no-point'), 'running']);
     await web.tabTo(restore);
     await page.keyboard.press('Enter');
     await web.tabTo(page.getByLabel('As a copy'));
@@ -155,6 +159,9 @@ describePage('protection in the page', { raise: () => RestoreStage.raise(2, { vo
     expect((await entry()).protection?.rpoMs).toBe(30_000);
     await redis('SET order paid');
     await web.lab.client.protections.backup('db');
+    await page.reload();
+    await Promise.all([web.sees('Replicating'), web.sees('points in all'), backup().waitFor()]);
+    await web.illustrate('points');
     await (await stage.guest({ name: 'shared', octet: 61, memoryMib: 128, host: 2, volume })).outside.close();
     await stage.process('host-h2').kill();
     for (const vm of ['db', 'shared']) await new GuardView({ lab: stage.lab, host: stage.lab.host(2), vm: vmName(vm) }).cutPower();

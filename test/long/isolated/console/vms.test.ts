@@ -55,6 +55,7 @@ describePage('VMs in the page', {}, (web) => {
     await web.click('button', 'Upload');
     await web.sees(/MiB of 1(\.0+)? GiB/);
     expect(partials()).toHaveLength(1);
+    await web.page.keyboard.press('Escape');
     await web.click('button', 'Cancel upload');
     await expect.poll(partials, slow).toEqual([]);
     expect(readdirSync(images())).not.toContain('large.raw');
@@ -102,7 +103,9 @@ describePage('VMs in the page', {}, (web) => {
     await submit('Eject');
     await web.row('CD-ROM').waitFor({ state: 'detached' });
     await click('button', 'Insert ISO…');
+    await fill({ 'Boot from it until it is ejected': true });
     await submit('Insert ISO');
+    expect((await specOf('mail')).boot).toMatchObject({ order: ['cd1', 'disk0'] });
     expect((await specOf('mail')).disks).toMatchObject([{ name: 'disk0' }, { name: 'cd1', cdrom: true }]);
   }));
 
@@ -124,7 +127,7 @@ describePage('VMs in the page', {}, (web) => {
   });
 
   it('lists a running creation from a spec, and cancels it', async () => {
-    const { lab, click, sees } = web;
+    const { lab, click } = web;
     const { pid } = lab.stage.lab.started('host-h1');
     await web.open('new/vm/spec');
     await web.fill({ 'Spec in YAML or JSON': 'name: late\nmemory: 64M\ndisks: [{size: 8M}]' });
@@ -139,7 +142,7 @@ describePage('VMs in the page', {}, (web) => {
     } finally {
       process.kill(pid, 'SIGCONT');
     }
-    await sees('Cancelled');
+    await web.row(/late.*Cancelled/).waitFor();
     expect([(await states())['late'], existsSync(lab.paths('late').directory)]).toEqual([undefined, false]);
     await web.illustrate('tasks');
     await web.fill({ Filter: 'create web' });
