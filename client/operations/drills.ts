@@ -1,6 +1,7 @@
 /** Drills of recovery plans. */
 import * as resources from '../../contracts/api/resources.ts';
 import * as results from '../../contracts/api/results/index.ts';
+import { CodedError } from '../../contracts/failures.ts';
 import type { RequestId } from '../../contracts/identity.ts';
 import { drillWorkflowId, runDrillType } from '../../contracts/recovery/drill.ts';
 import type { SignedDrillReport } from '../../contracts/recovery/drill.ts';
@@ -10,7 +11,7 @@ import { listOperation, longOperation, operation } from '../definition.ts';
 import { required } from '../input/field.ts';
 import * as kinds from '../input/kinds.ts';
 import { readVmName } from '../parse.ts';
-import { checkDrillPlan, drillPlanOf } from '../recovery/plans/drill-plan.ts';
+import { drillPlanOf, findImpossibleCheck, readDrillPlan } from '../recovery/plans/drill-plan.ts';
 import { readDrill, readDrills, requestCancellation, type Drill } from '../temporal/drills.ts';
 import type { Workflow } from '../temporal/workflow.ts';
 
@@ -24,8 +25,11 @@ export const runDrill = longOperation({
   summary: 'Boot isolated copies of the VMs of a recovery plan, and check them',
   input: { plan: kinds.plan, request: kinds.request },
   workflow: drilling, result: results.drillOutcome,
-  prepare: async (context, { plan, request }) =>
-    ({ plan: await checkDrillPlan(context, plan), request }),
+  prepare: async (context, { plan, request }) => {
+    const obstacle = await findImpossibleCheck(context, readDrillPlan(plan));
+    if (obstacle !== null) throw new CodedError('drill/check', obstacle);
+    return { plan, request };
+  },
 });
 
 export const planDrill = operation({

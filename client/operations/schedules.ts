@@ -19,7 +19,7 @@ import { rebalanceFields, rebalanceSettingsOf } from '../input/rebalance.ts';
 import { checkRollout, rolloutFields } from '../input/rollout.ts';
 import { scheduleFields, scheduleOf } from '../input/schedule.ts';
 import { requireKnown, type Names } from '../ledger/known-names.ts';
-import { checkDrillPlan } from '../recovery/plans/drill-plan.ts';
+import { findImpossibleCheck, readDrillPlan } from '../recovery/plans/drill-plan.ts';
 import { delayUnknownRetention } from '../recovery/retention-changes.ts';
 import type { ScheduledAction, ShortInput } from '../scheduled-actions.ts';
 import { ScheduleRecords } from '../temporal/schedule-records.ts';
@@ -188,10 +188,15 @@ export const scheduleDrill = operation({
   summary: 'Schedule a drill; the schedule keeps a copy of the plan as it is now',
   ...changing, resource: 'plan', input: { plan: kinds.plan, ...scheduleFields },
   // The VMs may belong to another site, whose ledger this one does not know.
-  perform: async (context, { plan, ...timing }) => create(context, timing, {
-    action: 'drill', subject: plan.name, hosts: plan.host ? [plan.host] : [],
-    input: { plan: await checkDrillPlan(context, plan) },
-  }),
+  perform: async (context, { plan, ...timing }) => {
+    const obstacle = await findImpossibleCheck(context, readDrillPlan(plan));
+    const made = await create(context, timing, {
+      action: 'drill', subject: plan.name, hosts: plan.host ? [plan.host] : [], input: { plan },
+    });
+    // No refusal, because a script may change the VM next.
+    return obstacle === null ? made
+      : { ...made, warnings: [...made.warnings ?? [], `every firing will fail, as ${obstacle}`] };
+  },
 });
 
 export const listSchedules = listOperation({

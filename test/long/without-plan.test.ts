@@ -1,10 +1,11 @@
 /** Recoveries and drills without a plan file, on a real repository. A recorder stands for Temporal. */
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { strandedLines } from '../../cli/commands/recovery/stranded.ts';
 import type { World } from '../../cli/context.ts';
 import { runCommandLine } from '../../cli/program.ts';
+import { TemporalSchedules } from '../../client/temporal/schedules.ts';
 import { encryptSecrets } from '../../lib/repository/registry.ts';
 import { described, directoryRepository, openWriter, scratch } from '../repository/fixtures.ts';
 import { fakeTemporal } from '../support/fake-temporal.ts';
@@ -106,10 +107,16 @@ it('drills a VM by its name, and refuses a check that cannot pass before anythin
   expect((await run('drill web --console ready')).inputs).toMatchObject([{ plan: { vms: [{ name: 'web', checks: [{ console: 'ready' }] }] } }]);
   const write = (check: string) => writeFileSync(join(folder, 'p.yaml'), `{name: p, repository: offsite, vms: [{name: web, checks: [${check}]}]}`);
   write('{http: {}}');
-  for (const line of ['drill run p.yaml', 'drill web --tcp 22', 'schedule create drill p.yaml --every 1h']) {
-    expect(await run(line), line).toMatchObject(refused('has no fixed address'));
+  // As in 0.2.0, which ran such a drill until it failed.
+  const failed = (text: string) => ({ ...refused(text), exitCode: 4 });
+  for (const line of ['drill run p.yaml', 'drill web --tcp 22']) {
+    expect(await run(line), line).toMatchObject(failed('has no fixed address'));
   }
-  expect(await run('drill web --agent')).toMatchObject(refused('guestAgent'));
+  expect(await run('drill web --agent')).toMatchObject(failed('guestAgent'));
+  vi.spyOn(TemporalSchedules.prototype, 'create')
+    .mockImplementationOnce(async (one) => ({ ...one, when: 'hourly', nextAtMs: [], firings: [] }) as never);
+  expect(await run('schedule create drill p.yaml --every 1h'))
+    .toMatchObject({ exitCode: 0, text: expect.stringMatching(/every firing will fail.*has no fixed address/) });
   expect((await run('recover p.yaml')).inputs).toHaveLength(1);
   write('{tcp: 22, address: 192.0.2.7}');
   expect((await run('drill run p.yaml')).inputs).toHaveLength(1);

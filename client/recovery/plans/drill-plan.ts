@@ -1,4 +1,4 @@
-/** Makes the plan of a drill, and refuses checks that cannot pass. */
+/** Makes the plan of a drill, and finds checks that cannot pass. */
 import { CodedError } from '../../../contracts/failures.ts';
 import type { VmName } from '../../../contracts/identity.ts';
 import { checkInput } from '../../../contracts/input/problems.ts';
@@ -15,7 +15,7 @@ import { locateVms, planNameOf } from './plans-of-vms.ts';
 
 const loginPrompt = 'login:';
 
-const readDrillPlan = (value: unknown): RecoveryPlan =>
+export const readDrillPlan = (value: unknown): RecoveryPlan =>
   checkInput({ schema: drillPlan, value, source: 'the plan' });
 
 /** A copy must get as far as its original has. Not every guest uses its serial console. */
@@ -51,25 +51,25 @@ function obstacleOf(check: HealthCheck, { nics, guestAgent }: VmSpec): string | 
       + 'agent instead. If the guest sets its own address, give the check an `address` in a plan';
 }
 
-/** A point that this machine cannot read is left to the drill, whose host may reach it. */
-export async function checkDrillPlan(
-  context: ClientContext, given: RecoveryPlan,
-): Promise<RecoveryPlan> {
-  const plan = readDrillPlan(given);
+/**
+ * Says why one of the checks cannot pass, or returns null. A point that this machine cannot read is
+ * left to the drill, whose host may reach it.
+ */
+export async function findImpossibleCheck(
+  context: ClientContext, plan: RecoveryPlan,
+): Promise<string | null> {
   const { repository, host, clouds = [] } = plan;
   const vms = plan.vms.filter(({ checks }) => checks.some((one) => one.agent ?? usesNetwork(one)));
   // A cloud runs only the console checks.
-  if (vms.length === 0 || (host === undefined && clouds.length > 0)) return plan;
+  if (vms.length === 0 || (host === undefined && clouds.length > 0)) return null;
   const points = await readNewestPoints(
     await clusterOf(context), vms.map(({ name }) => ({ vm: name, repository })));
   for (const { name, checks } of vms) {
     const spec = points.get(name)?.point?.spec;
     for (const check of checks) {
       const obstacle = spec && obstacleOf(check, withPlanAddress(plan, spec));
-      if (!obstacle) continue;
-      throw new CodedError('input/invalid',
-        `the check "${describeCheck(check)}" cannot pass: ${name} ${obstacle}`);
+      if (obstacle) return `the check "${describeCheck(check)}" cannot pass: ${name} ${obstacle}`;
     }
   }
-  return plan;
+  return null;
 }

@@ -12,7 +12,7 @@ import type { ClientContext } from '../../context.ts';
 import { commandFor, prospectText, readStranded } from '../../diagnosis/stranded.ts';
 import { findHost } from '../../hosts.ts';
 import { readRecoveryPlan } from '../plan-file.ts';
-import { clusterOf, openRepository, readRepositories } from '../repositories.ts';
+import { clusterOf, openRepository, readRepositories, type Cluster } from '../repositories.ts';
 import { readNewestPoints } from './newest-points.ts';
 
 interface Located {
@@ -109,9 +109,8 @@ export async function planForVms(
 
 /** The VMs that a failed recovery has taken from the host. Only their points still name it. */
 async function halfRecovered(
-  context: ClientContext, host: string, from: string | undefined,
+  cluster: Cluster, host: string, from: string | undefined,
 ): Promise<{ located: Located[]; unreadable: LeftOutVm[] }> {
-  const cluster = await clusterOf(context);
   const keys = (await cluster.ledger.listVms({ keys: ['protected'], form: 'summary' }))
     .filter(({ lastStarted, owner }) => lastStarted === 0 && owner !== host)
     .map(({ vm }) => nameKey(vm));
@@ -138,7 +137,7 @@ export async function planForHost(
   const { taken = [], left = [] } = Object.groupBy(
     await readStranded(cluster, context.world.now(), { host }),
     ({ action, desired }) => (action === 'recover' && desired === 'running' ? 'taken' : 'left'));
-  const { located, unreadable } = await halfRecovered(context, host, from);
+  const { located, unreadable } = await halfRecovered(cluster, host, from);
   return {
     plans: plansOf([...located,
       ...taken.map(({ vm, repository }) => ({ vm, repository: from ?? repository ?? '' }))]),
