@@ -8,7 +8,7 @@ import type { RepositoryEntry, RepositorySecrets } from '../../contracts/recover
 import { secretFileMode, writeFileAtomically } from '../../lib/atomic-file.ts';
 import { encryptSecrets, maintenanceCredentials } from '../../lib/repository/registry.ts';
 import { Repository } from '../../lib/repository/repository.ts';
-import { shareRepository } from '../../lib/repository/shared-directory.ts';
+import { directoryOf, shareRepository } from '../../lib/repository/shared-directory.ts';
 import type { ClientContext } from '../context.ts';
 import { hasCode } from '../failure-of-error.ts';
 import { scheduleMaintenance } from '../operations/schedules.ts';
@@ -85,11 +85,13 @@ async function prepareStore(
 }
 
 /** A missing directory is created, as scripts expect, but it may be mistyped or not mounted. */
+export const createdNotice = (name: string, directory: string): string =>
+  `${directory} did not exist and was created. If it is mistyped or not mounted, run `
+  + `\`novacron repository remove ${name}\``;
+
 function noticesOfDirectory(name: string, url: string): string[] {
-  const directory = /^file:\/\/(.*)/s.exec(url)?.[1];
-  return directory === undefined || existsSync(directory) ? []
-    : [`${directory} did not exist and was created. If it is mistyped or not mounted, run `
-      + `\`novacron repository remove ${name}\``];
+  const directory = directoryOf(url);
+  return directory === null || existsSync(directory) ? [] : [createdNotice(name, directory)];
 }
 
 function settingsOf(

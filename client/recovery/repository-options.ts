@@ -20,9 +20,11 @@ export function readStoreEndpoint(text: string, option: string): string {
     `${option} takes a URL without credentials, e.g. https://s3.example.com:9000`);
 }
 
+export const repositoryKeyPattern = /^[0-9a-f]{64}$/;
+
 export function readRepositoryKey(path: string): string {
   const key = readInputText(path).trim().toLowerCase();
-  if (/^[0-9a-f]{64}$/.test(key)) return key;
+  if (repositoryKeyPattern.test(key)) return key;
   throw new CodedError('input/invalid', `${path}: a repository key is 64 hex digits`);
 }
 

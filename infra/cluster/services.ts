@@ -46,7 +46,8 @@ export function servicesOf({ founder }: Pick<Machine, 'founder'>): readonly Serv
     ...(founder.api ? ['api' as const] : [])];
 }
 
-const unitName = (service: string): string => `novacron-${service}.service`;
+const unitName = (service: string): string =>
+  `novacron-${service}${service.endsWith('.socket') ? '' : '.service'}`;
 const template = (service: string): string =>
   readFileSync(join(installationRoot, 'infra/host', unitName(service)), 'utf8');
 const valuesOf = (unit: string, key: string): string[] =>
@@ -110,9 +111,11 @@ function temporalPrograms({ layout, founder }: Machine): string[] {
 const unitsOf = (machine: Machine): string[] =>
   [...machine.host.bridge === defaultBridge ? ['bridge'] : [], ...servicesOf(machine), 'guests'];
 
-/** Also the unit that only its timer starts. */
-const installedUnitsOf = (machine: Machine): string[] =>
-  [...unitsOf(machine), ...machine.founder === null ? [] : ['backup']];
+/** Also the units that only a timer or another unit starts. */
+const installedUnitsOf = (machine: Machine): string[] => [
+  ...unitsOf(machine), ...machine.founder === null ? [] : ['backup'],
+  ...machine.founder?.api ? ['directory.socket', 'directory@'] : [],
+];
 
 /** The units in /etc that differ from this version's. Such a file hides the package's unit. */
 export function staleUnits(machine: Machine): { readonly path: string; readonly text: string }[] {

@@ -58,7 +58,7 @@ export async function installedLayers(root: string, folder: string): Promise<str
   const [home, units] = [join(folder, `opt/novacron-${version}`), 'usr/lib/systemd/system'];
   stageCode(home, { declarations: false });
   mkdirSync(join(folder, units), { recursive: true });
-  await runCommand(['cp', ...globSync(join(home, 'infra/host/*.service')), join(folder, units)]);
+  await runCommand(['cp', ...globSync(join(home, 'infra/host/novacron-*')), join(folder, units)]);
   const installed = await cachedFolder('installed', [root, ...packageInputs(home)], async (at) => {
     const deb = buildCheckoutDeb(at);
     await runCommand(['env', '-C', at, 'unshare', '--mount', '--pid', '--net', '--kill-child',

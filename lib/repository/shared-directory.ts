@@ -4,7 +4,7 @@
  * that group and mode 2770, so everything created in it inherits the group, on any machine.
  */
 import { execFile } from 'node:child_process';
-import { existsSync } from 'node:fs';
+import { existsSync, type Stats } from 'node:fs';
 import { readdir, realpath, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { promisify } from 'node:util';
@@ -12,14 +12,18 @@ import { promisify } from 'node:util';
 /** The same number on every machine, because NFS compares numbers. systemd leaves it unused. */
 export const repositoryGroup = { name: 'novacron-repository', gid: 60_900 } as const;
 
-const sharedMode = 0o2770;
+export const sharedMode = 0o2770;
 /** The top level of both formats. An object that is being written has `#` and a number. */
 const ownEntry = /^((novacron-repository|clock)(#\d+)?|keys|locks|probes|records|vms)$/;
 /** What file systems and file servers put into any directory. */
 const systemEntry = /^(lost\+found|\.zfs|\.snapshot|@eaDir|#recycle)$/;
 
+export const isSystemEntry = (name: string): boolean => systemEntry.test(name);
 export const isForeignEntry = (name: string): boolean =>
-  !ownEntry.test(name) && !systemEntry.test(name);
+  !ownEntry.test(name) && !isSystemEntry(name);
+
+export const isShared = (directory: Stats, gid: number): boolean =>
+  directory.gid === gid && (directory.mode & 0o7777) === sharedMode;
 
 const run = promisify(execFile);
 
@@ -44,20 +48,25 @@ export function withSharingUmask(program: string, url: string): [string, string[
 const findId = (database: string, name: string) => run('getent', [database, name])
   .then(({ stdout }) => Number(stdout.split(':')[2]), () => null);
 
+/** A parent that the group cannot enter, or null. */
+export async function findClosedParent(directory: string, gid: number): Promise<string | null> {
+  for (let parent = dirname(directory); parent !== '/'; parent = dirname(parent)) {
+    const { mode, gid: group } = await stat(parent);
+    if ((mode & (group === gid ? 0o010 : 0o001)) === 0) return parent;
+  }
+  return null;
+}
+
 /** Why the directory must be left as it is, or would stay out of the group's reach. */
 async function obstacleOf(directory: string, gid: number): Promise<string | null> {
   const foreign = (await readdir(directory)).find(isForeignEntry);
-  const now = await stat(directory);
-  if (foreign !== undefined && (now.gid !== gid || (now.mode & 0o7777) !== sharedMode)) {
+  if (foreign !== undefined && !isShared(await stat(directory), gid)) {
     return `it also holds ${foreign}; give the repository a directory of its own`;
   }
   if (/^(\/var)?\/tmp(\/|$)/.test(directory)) return 'they have their own /tmp and /var/tmp';
   if (/^\/(usr|boot|etc)\//.test(directory)) return 'they cannot write in /usr, /boot and /etc';
-  for (let parent = dirname(directory); parent !== '/'; parent = dirname(parent)) {
-    const { mode, gid: group } = await stat(parent);
-    if ((mode & (group === gid ? 0o010 : 0o001)) === 0) return `they cannot enter ${parent}`;
-  }
-  return null;
+  const closed = await findClosedParent(directory, gid);
+  return closed && `they cannot enter ${closed}`;
 }
 
 /** Gives the directory and its content to the group. Throws with the message of `find`. */

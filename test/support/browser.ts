@@ -24,7 +24,7 @@ const overflows = (page: Page): Promise<boolean> => page.evaluate(
   `[...document.querySelectorAll('html, dialog')].some((one) => one.scrollWidth > one.clientWidth)`);
 
 /** What a user does. An open dialog hides the rest of the page. */
-function gesturesOn(page: Page) {
+export function gesturesOn(page: Page) {
   const front = page.locator('dialog[open], body:not(:has(dialog[open]))');
   const control = (role: Parameters<Page['getByRole']>[0], name: string) =>
     front.getByRole(role, { name, exact: true });

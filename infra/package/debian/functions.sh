@@ -5,12 +5,12 @@ has_systemd() { [ -d /run/systemd/system ]; }
 
 # Units are copied, because `systemctl enable` would resolve a link to one version for good.
 copy_current_units() {
-  for path in "$units"/novacron-*.service; do
+  for path in "$units"/novacron-*.service "$units"/novacron-*.socket; do
     [ -e "/opt/novacron/infra/host/${path##*/}" ] || rm -f "$path"
   done
   if [ -d /opt/novacron/infra/host ]; then
     mkdir -p "$units"
-    install -m 644 /opt/novacron/infra/host/*.service "$units/"
+    install -m 644 /opt/novacron/infra/host/novacron-* "$units/"
   fi
   # `novacron init` writes the timer, which must not outlive its service.
   timer=/etc/systemd/system/novacron-backup.timer

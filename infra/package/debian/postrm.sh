@@ -4,6 +4,8 @@
 for path in /etc/systemd/system/novacron-*.service; do
   if grep -qs '^Exec.*=/opt/novacron/' "$path"; then rm "$path"; fi
 done
+[ -e /etc/systemd/system/novacron-directory@.service ] \
+  || rm -f /etc/systemd/system/novacron-directory.socket
 for link in /etc/systemd/system/*.wants/novacron-*.service; do
   if [ -L "$link" ] && [ ! -e "$link" ]; then rm "$link"; fi
 done

@@ -1,17 +1,17 @@
 /** Adds a repository whose key and credentials come in the request, where the CLI reads files. */
-import { access, constants, readdir } from 'node:fs/promises';
 import { z } from 'zod';
 import { addRepository } from '../../../client/recovery/add-repository.ts';
 import { readRepositories } from '../../../client/recovery/repositories.ts';
-import { readRepositoryUrl } from '../../../client/recovery/repository-options.ts';
+import {
+  readRepositoryUrl, repositoryKeyPattern,
+} from '../../../client/recovery/repository-options.ts';
 import { checkRepositoryUsers } from '../../../client/recovery/repository-users.ts';
 import { optional, text } from '../../../contracts/api/requests.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import { repositoryName } from '../../../contracts/input/fields.ts';
-import {
-  directoryOf, isForeignEntry, repositoryGroup,
-} from '../../../lib/repository/shared-directory.ts';
+import { directoryOf } from '../../../lib/repository/shared-directory.ts';
 import { httpOperation, type Call } from '../operation.ts';
+import { prepareDirectory } from './new-directory.ts';
 
 /**
  * By the location's scheme. Other options of object_store, or fewer, would make this server use its
@@ -25,31 +25,20 @@ const credentialNames: Readonly<Record<string, readonly string[]>> = {
 
 const refusal = (detail: string): CodedError => new CodedError('input/invalid', detail);
 
-/** A directory that does not exist is mistyped or not mounted. */
-async function requireDirectory(path: string): Promise<void> {
-  const names = await access(path, constants.W_OK).then(() => readdir(path)).catch(({ code }) => {
-    throw refusal(`${path} ${code === 'ENOENT' ? 'does not exist on the machine of'
-      : 'cannot be written by'} the API server. Mount it on every machine, and run `
-      + `\`install -d -m 2770 -g ${repositoryGroup.name} DIRECTORY\` as root`);
-  });
-  if (names.some(isForeignEntry)) throw refusal(`${path} holds other files; choose an empty one`);
-}
-
-async function requireUsable(location: string, credentials: object): Promise<void> {
+function readLocation(location: string, credentials: object): string {
   if (!/^\/|:\/\//.test(location)) throw refusal('location: write an absolute path, or a URL');
   const url = readRepositoryUrl(location);
   const needed = credentialNames[url.replace(/:.*/s, '')] ?? [];
   if (Object.keys(credentials).toSorted().join() !== needed.join()) {
     throw refusal(`secretCredentials: this location takes ${needed.join(' and ') || 'none'}`);
   }
-  const directory = directoryOf(url);
-  if (directory !== null) await requireDirectory(directory);
+  return url;
 }
 
 async function machinesWithout(call: Call, name: string): Promise<string[]> {
   const { hosts, controlWorker } = await checkRepositoryUsers(call, name, { isUsableHere: true });
   return [...hosts, { host: 'The control worker', ...controlWorker }].flatMap((one) => (
-    'failure' in one ? `${one.host} cannot use it: ${one.failure.detail}`
+    'failure' in one ? one.failure.detail
       : 'reason' in one ? `${one.host} was not checked: ${one.reason}` : []));
 }
 
@@ -59,8 +48,8 @@ export const addRepositoryOperation = httpOperation({
   access: 'administer', resource: 'cluster',
   input: {
     name: repositoryName,
-    location: text.describe('An existing directory, `s3://BUCKET/PREFIX`, `az://…` or `gs://…`'),
-    secretKey: z.string()
+    location: text.describe('A directory, `s3://BUCKET/PREFIX`, `az://…` or `gs://…`'),
+    secretKey: z.string().regex(repositoryKeyPattern, '64 hex digits in lower case')
       .describe('32 random bytes in hex. Keep a copy: nothing can be restored without it'),
     secretCredentials: z.record(text, z.string().min(1)).optional(),
     ...optional({ endpoint: text, region: text, retention: text }),
@@ -70,12 +59,12 @@ export const addRepositoryOperation = httpOperation({
     if ((await readRepositories(call)).some((one) => one.name === name)) {
       throw refusal(`${name} exists; choose another name`);
     }
-    // Checked here, because a schema's message would quote the key, also in the audit log.
-    if (!/^[0-9a-f]{64}$/.test(key)) throw refusal('a repository key is 64 hex digits');
     const secrets = { key, credentials: secretCredentials ?? {} };
-    await requireUsable(location, secrets.credentials);
+    const directory = directoryOf(readLocation(location, secrets.credentials));
+    const warnings = directory === null ? [] : await prepareDirectory(name, directory);
     const { created, notices } =
       await addRepository(call, name, location, { ...settings, secrets });
-    return { name, created, warnings: [...notices, ...await machinesWithout(call, name)] };
+    warnings.push(...notices, ...await machinesWithout(call, name));
+    return { name, created, warnings };
   },
 });

@@ -99,7 +99,7 @@ describeWith('the Debian package', [...missingForLab(), ...missingPrograms('lint
     const [bootId, vmms] = [await guestAnswers(), tier.vmmsOf(h1, 'web')];
     await client.startWriting();
     expect(await h1.attempt(`dpkg --remove ${name}`)).toMatchObject({ code: 0, stderr: expect.stringMatching(/VMs keep running/) });
-    expect(await linesOf("systemctl list-units --plain --no-legend 'novacron-*.service'; find /etc/systemd -xtype l -name 'novacron*'")).toEqual([]);
+    expect(await linesOf("systemctl list-units --plain --no-legend 'novacron-*'.{service,socket}; find /etc/systemd -xtype l -name 'novacron*'")).toEqual([]);
     expect(await h1.run(`dpkg --purge ${name}`)).toMatch(/kept \/var\/lib\/novacron$/m);
     expect(await systemFiles()).toEqual([]);
     expect(await h1.run(install)).toMatch(/novacron services start/);

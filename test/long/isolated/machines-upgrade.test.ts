@@ -132,6 +132,11 @@ describeInLab('a cluster of release 0.2.0 under systemd', () => {
     expect(await printed(h1, 'novacron repository check backups')).toMatch(/exit 0$/);
   });
 
+  it('has the units with which the page adds a directory and opens files', async () => {
+    await h1.run('systemctl is-active novacron-directory.socket');
+    expect(await h1.run('systemctl show --value --property=ProtectKernelModules novacron-api')).toBe('no\n');
+  });
+
   it('upgrades the joined host under the VM', async () => {
     const vmms = tier.vmmsOf(h2, 'web');
     expect(await printed(h2, `dpkg --install ${deb} >/dev/null; novacron upgrade`)).toMatch(/novacron-vm-web.*exit 0$/s);

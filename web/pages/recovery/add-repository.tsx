@@ -1,6 +1,7 @@
 /** Adds a repository. The browser makes its key, so that the user has it before it is used. */
 import { useState } from 'preact/hooks';
 import { Choice, Field, type Fields } from '../../parts/actions.tsx';
+import { withCode } from '../../parts/layout.tsx';
 import { OperationAction } from '../../parts/operation-form.tsx';
 
 const stores = {
@@ -76,7 +77,7 @@ export const AddRepository = () => (
       <>
         <p>{name} was {created ? 'created' : 'opened'}. You can
           now <a href="#/vms">protect VMs</a> in it.</p>
-        {warnings.map((warning) => <p class="problem warn">{warning}</p>)}
+        {warnings.map((warning) => <p class="problem warn">{withCode(warning)}</p>)}
       </>
     )}>
     <Field label="Name" name="name" hint="e.g. offsite" isRequired />

@@ -55,7 +55,7 @@ describeWith('points in the page', missingPrograms('chromium'), () => {
     const ageDays = () => expect.poll(firstAgeDays, { timeout: 60_000 });
     await web.control('slider', 'Timeline').click();
     await ageDays().toSatisfy((days: number) => days > 170 && days < 195);
-    await web.illustrate('points');
+    await web.illustrate('timeline');
     await page.keyboard.press('Home');
     await ageDays().toBeGreaterThan(350);
     await click('button', 'Newest');
@@ -93,11 +93,13 @@ describeWith('points in the page', missingPrograms('chromium'), () => {
     const secretKey = 'ab'.repeat(32);
     const bucket = { location: 's3://points', endpoint: api.url };
     for (const [fields, detail] of [
-      [{ secretKey: `${secretKey}0` }, '64 hex digits'], [{ location: 'here' }, 'absolute path'], [{}, 'holds other files'],
+      [{ secretKey: `${secretKey}0` }, 'secretKey: not valid, expected 64 hex digits'],
+      [{ location: 'here' }, 'absolute path'], [{}, 'holds other files'],
       [{ ...bucket, secretCredentials: { aws_access_key_id: 'a', aws_secret_access_key: secretKey, other: 'x' } }, 'takes aws_access_key_id and'],
     ] as const) {
       const { status, body } = await sender(api.url, token)('POST /v1/repositories', { name: 'new', location: api.dir, secretKey, ...fields });
       expect([status, body.detail]).toEqual([400, expect.stringContaining(detail)]);
+      expect(JSON.stringify(body)).not.toContain('abababab');
     }
     expect(JSON.stringify((await sender(api.url, token)('GET /v1/audit')).body)).not.toContain('abababab');
   });
