@@ -75,7 +75,7 @@ describePage('moves in the page', { raise, settings }, (web) => {
   });
 
   it('types into the serial console', async () => {
-    const { page, click, look, sees, stateIs } = web;
+    const { page, click, sees, stateIs } = web;
     await click('link', 'Show VM');
     await click('link', 'Console');
     await stateIs('Connected');
@@ -83,7 +83,7 @@ describePage('moves in the page', { raise, settings }, (web) => {
     await page.keyboard.type('@');
     // The guest's echo, which would scroll off the screen.
     await expect.poll(() => readFileSync(lab.paths('db', 2).serialLog, 'utf8'), { timeout: 30_000 }).toContain('@');
-    await look('console');
+    await web.illustrate('console');
     await page.keyboard.press('Control+]');
     await page.keyboard.press('Enter');
     await click('link', 'History');
@@ -202,7 +202,7 @@ describePage('moves in the page', { raise, settings }, (web) => {
     await look('attention');
     await web.page.getByRole('link', { name: 'quic=off' }).click();
     await stateIs('Needs approval');
-    await look('rollout');
+    await web.illustrate('rollout');
     await click('button', 'Approve wave 2');
     await sees(/Approved by token:lab/);
   });

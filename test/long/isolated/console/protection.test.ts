@@ -39,7 +39,7 @@ describePage('protection in the page', { raise: () => RestoreStage.raise(2, { vo
     await click('button', 'Add repository');
     await sees('backups was created');
     await click('button', 'Close');
-    await web.look('repositories');
+    await web.illustrate('repositories');
     expect(await lab.ok('repository', 'add', 'backups', lab.file('backups'), '--key-file', keyFile)).toContain('opened');
     expect(JSON.stringify((await web.send('GET /v1/audit')).body)).not.toContain(readFileSync(keyFile, 'utf8').slice(0, 16));
 
@@ -54,7 +54,7 @@ describePage('protection in the page', { raise: () => RestoreStage.raise(2, { vo
     await web.look('vm-backups');
     await click('link', 'Protection');
     await sees(/ ago$/);
-    await web.look('protection');
+    await web.illustrate('protection');
   });
 
   it('passes a drill without a plan, by keyboard', async () => {
