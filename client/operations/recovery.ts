@@ -49,6 +49,7 @@ export const planRecovery = operation({
 const recovery: Workflow<RecoverVmsInput, RecoveryOutcome, readonly RecoveryRow[]> = {
   type: recoverVmsType, id: ({ plan, request }) => `recover/${plan.name}/${request}`,
   repeat: 'never', summary: ({ mode, plan }) => `${mode} ${plan.name}`,
+  options: ({ mode }) => (mode === 'survey' ? { memo: { isDryRun: true } } : {}),
   progress: (client, id) => client.workflow.getHandle(id).query(recoveryRowsQuery),
 };
 

@@ -22,6 +22,8 @@ import { rollOutType } from '../../contracts/rollout/rollout.ts';
 export interface RunMemo extends Origin {
   /** The request id of an evacuation, whose workflow id has none. */
   readonly request?: string;
+  /** Its end is not audited, where it would pass for that of a real run. */
+  readonly isDryRun?: true;
 }
 
 export const memoOf = ({ memo = {} }: Pick<WorkflowExecutionInfo, 'memo'>): RunMemo => memo;

@@ -80,7 +80,8 @@ export function workflowEndCollector(services: Services): () => Promise<void> {
     for await (const run of (await services.backend.temporal()).workflow.list({ query })) {
       // Temporal's SQL stores let a running workflow match any lower bound on CloseTime.
       const hasEnded = run.status.name !== 'RUNNING';
-      if (hasEnded && !onlyReads(run.type) && !seen.has(run.runId)) runs.push(run);
+      const isChange = !onlyReads(run.type) && !memoOf(run).isDryRun;
+      if (hasEnded && isChange && !seen.has(run.runId)) runs.push(run);
     }
     const closedAtMs = (run: WorkflowExecutionInfo): number => run.closeTime?.getTime() ?? 0;
     for (const run of runs.toSorted((a, b) => closedAtMs(a) - closedAtMs(b))) {
