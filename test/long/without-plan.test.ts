@@ -6,6 +6,7 @@ import { strandedLines } from '../../cli/commands/recovery/stranded.ts';
 import type { World } from '../../cli/context.ts';
 import { runCommandLine } from '../../cli/program.ts';
 import { TemporalSchedules } from '../../client/temporal/schedules.ts';
+import { failureReport, type FailureCode } from '../../contracts/failures.ts';
 import { encryptSecrets } from '../../lib/repository/registry.ts';
 import { described, directoryRepository, openWriter, scratch } from '../repository/fixtures.ts';
 import { fakeTemporal } from '../support/fake-temporal.ts';
@@ -27,7 +28,16 @@ async function cluster(vms: Record<string, object>, stored = Object.keys(vms)) {
     listHosts: async () => [hostOf('h1'), { ...hostOf('h2'), silentForMs: 60_000 }], listRepositories: async () => repositories,
   };
   const [starts, folder, never] = [[] as any[], scratch(), new Promise(() => undefined)];
-  const temporal = fakeTemporal({ result: () => ({ rows: [], failure: null }), query: () => [], list: () => [] }, starts);
+  /** As in the workflow, one VM's `refusal` ends the run before any change. */
+  const result = (id: string) => {
+    const rows = starts.find(({ workflowId }) => workflowId === id).args[0].plan.vms.map(({ name }: any) => {
+      const { refusal } = (vms[name] ?? {}) as { refusal?: FailureCode };
+      return { vm: name, survey: null, fencing: null, state: 'unchanged', host: null, reused: null, achievedRtoMs: null,
+        failure: refusal ? failureReport(refusal, 'the cause') : null };
+    });
+    return { rows: rows.some(({ failure }: any) => failure) ? rows : [], failure: null };
+  };
+  const temporal = fakeTemporal({ result, query: () => [], list: () => [] }, starts);
   const backend = { ledger: async () => ledger, temporal: async () => temporal, close: async () => undefined,
     config: async () => ({ payloadKeysPath: null, temporal: { uiUrl: null } }) };
   const run = async (line: string) => {
@@ -74,6 +84,7 @@ it('recovers a host from each repository, continues a half-done recovery, and na
   expect(inputs[0].plan.name).not.toBe(inputs[1].plan.name);
   expect(text).toMatch(/bare .*not protected[^]*fresh .*no point[^]*off .*stopped[^]*shared .*novacron failover shared/);
   expect(exitCode).toBe(4);
+  expect((await run('recover --host h2 --print-plan')).text).toMatch(/^--- # .*file of its own/m);
   expect(strandedLines(JSON.parse((await run('vm stranded --json')).text).vms).join('\n'))
     .toMatch(/2 to recover: novacron recover --host h2 --fence.*\n.*1 to fail over: .* h2 --fence.*\n.*2 without/);
 });
@@ -88,6 +99,33 @@ it('recovers the rest when one VM already runs, or has an unreadable point', asy
     .toMatchObject({ exitCode: 0, inputs, text: expect.stringContaining('here is left out') });
   expect(await run('recover --host h2 --fence off --yes'))
     .toMatchObject({ exitCode: 4, inputs, text: expect.stringContaining('half is left out') });
+});
+
+it('recovers a host without a refused VM and its consistency group, but not a list of VMs', async () => {
+  const member = (id: string) => ({ protection: { repository: 'offsite', id, branch: 'main', group: 'shop' } });
+  const { run } = await cluster({ web: {}, app: member('app'), db: { ...member('db'), refusal: 'preflight/memory' } });
+  const { exitCode, text, inputs } = await run('recover --host h2 --fence off --yes --request once');
+  expect(inputs.map(({ plan }) => plan.vms.map(({ name }: any) => name))).toEqual([['app', 'db', 'web'], ['web']]);
+  expect(text).toMatch(/app is left out: .*together with db[^]*db is left out: .*the cause/);
+  expect(exitCode).toBe(4);
+  expect(await run('recover db,web --fence off --yes')).toMatchObject({ exitCode: 3, inputs: [{}] });
+});
+
+it('leaves out a repository whose VMs are all refused', async () => {
+  const { run } = await cluster({ web: {}, db: { protection: { repository: 'vault', id: 'db', branch: 'main' }, refusal: 'repository/unreachable' } });
+  expect(await run('recover --host h2 --fence off --yes')).toMatchObject({ exitCode: 4, text: expect.stringContaining('db is left out') });
+});
+
+it.each(['recovery/alive', 'recovery/unfenced', 'recovery/claimed', 'migration/cancelled'])('stops the whole plan at %s', async (refusal) => {
+  const { run } = await cluster({ web: {}, db: { refusal } });
+  expect(await run('recover --host h2 --fence off --yes')).toMatchObject({ inputs: [{}], text: expect.stringContaining(refusal) });
+});
+
+it('recovers a VM on shared volumes only if its repository is named, because a failover loses nothing', async () => {
+  const { run } = await cluster({ web: {}, shared: { spec: { ...spec, disks: [sharedDisk] } } });
+  expect(await run('recover shared --yes')).toMatchObject(refused('novacron failover shared'));
+  expect(await run('recover shared,web --yes')).toMatchObject({ exitCode: 4, inputs: [{ plan: { vms: [{ name: 'web' }] } }] });
+  expect((await run('recover shared --from offsite --yes')).inputs).toHaveLength(1);
 });
 
 it('offers the recovery with the age of the newest point, also while the store is away', async () => {

@@ -36,4 +36,4 @@ export function readPlanArgument(
 export const planLines = (plans: readonly RecoveryPlan[]): string[] => plans
   .map(({ name, repository, vms }) => stringify(
     { name, repository, vms: vms.map((vm) => ({ name: vm.name, checks: vm.checks })) }))
-  .join('---\n').trimEnd().split('\n');
+  .join('--- # Move the next plan to a file of its own.\n').trimEnd().split('\n');

@@ -6,6 +6,7 @@ import {
 import type { PlanSource } from '../../../client/recovery/plan-file.ts';
 import type { Run } from '../../../client/run.ts';
 import { CodedError, type FailureReport } from '../../../contracts/failures.ts';
+import { runWithoutRefused, type LeftOutVm } from '../../../contracts/recovery/partial-recovery.ts';
 import type {
   HandoverOutcome, RecoveryOutcome, RecoveryRow,
 } from '../../../contracts/recovery/recovery.ts';
@@ -81,16 +82,13 @@ const interrupted = (what: string, how = 'repeat the command'): CommandResult =>
   lines: [`the ${what} continues; ${how} to see its result`],
 });
 
-/** Runs the plans side by side. Null if the command was interrupted. */
-async function runPlans(
-  context: Context, plans: readonly PlanSource[], input: Omit<Input, 'plan'>,
-  { yes, dryRun, prefetch }: Flags,
-): Promise<CommandResult | null> {
+/** Returns a function that runs a plan and prints its progress. */
+function planRunner(
+  context: Context, input: Omit<Input, 'plan'>, { yes, dryRun, prefetch }: Flags,
+): (plan: PlanSource, signal: AbortSignal) => Promise<RecoveryOutcome> {
   const { world } = context;
   if (dryRun && prefetch) throw new CodedError('input/invalid', 'either --dry-run or --prefetch');
   const mode = dryRun ? 'survey' : prefetch ? 'prefetch' : 'recover';
-  const runs = await Promise.all(
-    plans.map((plan) => recoverVms.run(context, { ...input, plan, mode, acceptLoss: yes })));
   const shown = new Set<string>();
   const onProgress = (rows: readonly RecoveryRow[]): void => {
     for (const row of rows.filter(({ state }) => state !== 'unchanged')) {
@@ -100,9 +98,15 @@ async function runPlans(
       shown.add(line);
     }
   };
-  const outcomes = await context.untilInterrupted(
-    (signal) => Promise.all(runs.map((run) => run.wait({ onProgress, signal }))));
-  if (outcomes === null) return null;
+  return async (plan, signal) => {
+    const run = await recoverVms.run(context, { ...input, plan, mode, acceptLoss: yes });
+    return run.wait({ onProgress, signal });
+  };
+}
+
+async function resultOfAll(
+  context: Context, outcomes: readonly RecoveryOutcome[],
+): Promise<CommandResult> {
   let result = recoveryResult({ version: 1, rows: outcomes.flatMap(({ rows }) => rows),
     failure: outcomes.find(({ failure }) => failure)?.failure ?? null });
   for (const { rows } of outcomes) {
@@ -112,25 +116,31 @@ async function runPlans(
   return result;
 }
 
+const noteOf = ({ vm, reason }: LeftOutVm): string => `${vm} is left out: ${reason}`;
+
 async function recoverWithoutFile(
   context: Context, wanted: InputOf<typeof planRecovery>, input: Omit<Input, 'plan'>, flags: Flags,
 ): Promise<CommandResult> {
   if (input.to !== undefined) {
     throw new CodedError('input/invalid', '--to needs a plan file that lists the cloud');
   }
-  const { plans, leftOut } = await planRecovery.run(context, wanted);
-  const notes = leftOut.map(({ vm, reason }) => `${vm} is left out: ${reason}`);
+  const planned = await planRecovery.run(context, wanted);
   if (flags.printPlan) {
-    return done({ plans, leftOut }, ...planLines(plans), ...notes.map((note) => `# ${note}`));
+    return done({ ...planned },
+      ...planLines(planned.plans), ...planned.leftOut.map((one) => `# ${noteOf(one)}`));
   }
-  const result = plans.length === 0 ? done({ vms: [] }, `${wanted.host} has no VM to recover`)
-    : await runPlans(context, plans, input, flags);
-  if (result === null) return interrupted('recovery', 'run `novacron status`');
+  const run = planRunner(context, input, flags);
+  const ended = await context.untilInterrupted(
+    (signal) => runWithoutRefused(planned, (plan) => run(plan, signal)));
+  if (ended === null) return interrupted('recovery', 'run `novacron status`');
+  const { outcomes, leftOut } = ended;
+  const result = outcomes.length === 0 ? done({ vms: [] }, `${wanted.host} has no VM to recover`)
+    : await resultOfAll(context, outcomes);
   const isPartial =
     result.exitCode === exitCodes.ok && !flags.dryRun && leftOut.some(({ isDown }) => isDown);
   return {
     exitCode: isPartial ? exitCodes.moveFailed : result.exitCode,
-    fields: { ...result.fields, leftOut }, lines: [...result.lines, ...notes],
+    fields: { ...result.fields, leftOut }, lines: [...result.lines, ...leftOut.map(noteOf)],
   };
 }
 
@@ -145,8 +155,10 @@ async function recover(
     : readPlanArgument(context, plan, { host, from, printPlan: flags.printPlan });
   if ('vms' in given) return recoverWithoutFile(context, { ...given, host, from }, input, flags);
   const request = readRequestId({ text: input.request, world: context.world });
-  return await runPlans(context, [given.file], { ...input, request }, flags)
-    ?? interrupted('recovery', `repeat the command with --request ${request}`);
+  const run = planRunner(context, { ...input, request }, flags);
+  const outcome = await context.untilInterrupted((signal) => run(given.file, signal));
+  return outcome ? resultOfAll(context, [outcome])
+    : interrupted('recovery', `repeat the command with --request ${request}`);
 }
 
 async function handOver(

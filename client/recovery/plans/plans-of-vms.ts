@@ -4,9 +4,11 @@ import type { VmName } from '../../../contracts/identity.ts';
 import { isSilent, timing } from '../../../contracts/limits.ts';
 import type { HostView, VmEntry } from '../../../contracts/ownership.ts';
 import { nameHash } from '../../../contracts/recovery/drill.ts';
+import type { LeftOutVm, RecoveryPlans } from '../../../contracts/recovery/partial-recovery.ts';
 import type { RecoveryPlan } from '../../../contracts/recovery/plan.ts';
+import { outlivesItsHost } from '../../../contracts/runner.ts';
 import { formatMillis } from '../../../contracts/units.ts';
-import { nameKey } from '../../../contracts/vm-index/query.ts';
+import { hostKey, nameKey } from '../../../contracts/vm-index/query.ts';
 import { eachVm } from '../../../lib/repository/each-vm.ts';
 import type { ClientContext } from '../../context.ts';
 import { commandFor, prospectText, readStranded } from '../../diagnosis/stranded.ts';
@@ -19,19 +21,6 @@ interface Located {
   readonly vm: string;
   readonly repository: string;
   readonly entry?: VmEntry | null;
-}
-
-interface LeftOutVm {
-  readonly vm: string;
-  readonly reason: string;
-  /** It should be running, and is not. */
-  readonly isDown: boolean;
-}
-
-export interface RecoveryPlans {
-  /** One for each repository. */
-  readonly plans: readonly RecoveryPlan[];
-  readonly leftOut: readonly LeftOutVm[];
 }
 
 const refusal = (detail: string): CodedError => new CodedError('input/invalid', detail);
@@ -98,13 +87,23 @@ export async function planForVms(
     const { vm, entry } = one;
     const isOwned = entry && entry.ceded === undefined && !isUnstarted(entry);
     const host = isOwned && hosts.find(({ facts }) => facts.name === entry.owner);
-    if (!host || isSilent(host)) lost.push(one);
     // Left out and not refused, so that a partly failed recovery can be repeated as typed.
-    else leftOut.push({ vm, reason: `its host ${notLost(host)}`, isDown: false });
+    if (host && !isSilent(host)) {
+      leftOut.push({ vm, isDown: false,
+        reason: `its host ${notLost(host)}. For an earlier point, use \`novacron restore\`` });
+    } else if (host && from === undefined && outlivesItsHost(entry.spec)) {
+      leftOut.push({ vm, isDown: entry.desired === 'running',
+        reason: `its disks are on volume servers, so \`novacron failover ${vm}\` loses nothing. `
+          + `If they are lost too, name its repository (${context.optionName('from')})` });
+    } else lost.push(one);
   }
-  if (lost.length > 0) return { plans: plansOf(lost), leftOut };
-  const { vm, reason } = leftOut[0]!;
-  throw refusal(`${vm}: ${reason}. For an earlier point, use \`novacron restore\``);
+  if (lost.length === 0) throw refusal(`${leftOut[0]!.vm}: ${leftOut[0]!.reason}`);
+  return { plans: plansOf(lost), leftOut, inseparable: [lost.map(({ vm }) => vm)] };
+}
+
+function consistencyGroups(entries: readonly VmEntry[]): string[][] {
+  const groups = Map.groupBy(entries, ({ protection }) => protection?.group);
+  return [...groups].flatMap(([group, members]) => (group ? [members.map(({ vm }) => vm)] : []));
 }
 
 /** The VMs that a failed recovery has taken from the host. Only their points still name it. */
@@ -138,7 +137,9 @@ export async function planForHost(
     await readStranded(cluster, context.world.now(), { host }),
     ({ action, desired }) => (action === 'recover' && desired === 'running' ? 'taken' : 'left'));
   const { located, unreadable } = await halfRecovered(cluster, host, from);
+  const entries = await cluster.ledger.listVms({ keys: [hostKey(host)] });
   return {
+    inseparable: consistencyGroups([...entries, ...located.flatMap(({ entry }) => entry ?? [])]),
     plans: plansOf([...located,
       ...taken.map(({ vm, repository }) => ({ vm, repository: from ?? repository ?? '' }))]),
     leftOut: [...unreadable, ...left.map((one) => ({

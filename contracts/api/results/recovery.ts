@@ -46,6 +46,7 @@ export const madePlan = named('MadePlan',
 
 export const recoveryPlans = named('RecoveryPlans', {
   plans: z.array(madePlan), leftOut: listOf('LeftOutVm', { vm: text, reason: text, isDown: truth }),
+  inseparable: z.array(texts),
 });
 
 export const handoverOutcome =

@@ -1,25 +1,35 @@
 /** Recovers VMs from their repository, after a dry run that shows what is lost. */
+import {
+  runWithoutRefused, type LeftOutVm, type RecoveryPlans,
+} from '../../../contracts/recovery/partial-recovery.ts';
 import type { RecoveryOutcome, RecoveryRow } from '../../../contracts/recovery/recovery.ts';
 import { follow } from '../../api.ts';
 import { spanText, timeText } from '../../format.ts';
 import { call, type Input } from '../../operations.ts';
 import { Check, Field, type Fields } from '../../parts/actions.tsx';
-import { Badge, Problem, Table, VmLink } from '../../parts/layout.tsx';
+import { Badge, Problem, Table, VmLink, withCode } from '../../parts/layout.tsx';
 import { ReviewDialog, type Review } from './review-dialog.tsx';
 
 /** A failed recovery has rows too, which say how far each VM has come. */
-async function rowsOf(input: Input<'recoverVms'>): Promise<readonly RecoveryRow[]> {
+async function outcomeOf(input: Input<'recoverVms'>): Promise<RecoveryOutcome> {
   const started = await call('recoverVms', input);
   const { result } = await follow(started).catch(async (error: unknown) => {
     const ended = await call('getOperation', { operation: started.id });
     if ((ended.result as RecoveryOutcome | undefined)?.failure === null) return ended;
     throw error;
   });
-  return (result as RecoveryOutcome).rows;
+  return result as RecoveryOutcome;
 }
 
-const Problems = ({ rows }: { rows: readonly RecoveryRow[] }) => (
+interface Ended {
+  readonly rows: readonly RecoveryRow[];
+  readonly leftOut: readonly LeftOutVm[];
+}
+
+const Problems = ({ rows, leftOut }: Ended) => (
   <>
+    {leftOut.map(({ vm, reason, isDown }) =>
+      <p class={isDown ? 'problem warn' : undefined}>{vm} is left out: {withCode(reason)}</p>)}
     {rows.flatMap(({ vm, failure, warnings = [] }) => [failure ?? [], warnings].flat().map((one) =>
       <Problem failure={{ ...one, detail: `${vm}: ${one.detail}` }} />))}
   </>
@@ -36,7 +46,7 @@ const Survey = ({ rows }: { rows: readonly RecoveryRow[] }) => (
   }} />
 );
 
-const Result = ({ rows }: { rows: readonly RecoveryRow[] }) => (
+const Result = ({ rows, leftOut }: Ended) => (
   <>
     <Table rows={rows} columns={{
       VM: ({ vm }) => <VmLink vm={vm} />,
@@ -44,7 +54,7 @@ const Result = ({ rows }: { rows: readonly RecoveryRow[] }) => (
       Host: ({ host, state }) => (state === 'unchanged' ? '–' : host),
       Took: ({ achievedRtoMs }) => spanText(achievedRtoMs),
     }} />
-    <Problems rows={rows} />
+    <Problems rows={rows} leftOut={leftOut} />
   </>
 );
 
@@ -58,22 +68,18 @@ export interface Recovery {
 }
 
 async function review({ wanted }: Recovery, { vms = '', from, ...form }: Fields): Promise<Review> {
-  const { plans, leftOut } =
-    await call('planRecovery', wanted ?? { vms: vms.split(/[\s,]+/), from });
+  const planned = await call('planRecovery', wanted ?? { vms: vms.split(/[\s,]+/), from });
   const fencing = { fence: form['fence'], hostDestroyed: 'hostDestroyed' in form };
-  const run = async (how: Omit<Input<'recoverVms'>, 'plan'>) =>
-    (await Promise.all(plans.map((plan) => rowsOf({ plan, ...fencing, ...how })))).flat();
-  const rows = await run({ mode: 'survey' });
-  const canRun = rows.length > 0 && rows.every(({ failure }) => failure === null);
+  const run = async (plans: RecoveryPlans, how: Omit<Input<'recoverVms'>, 'plan'>) => {
+    const ended = await runWithoutRefused(plans, (plan) => outcomeOf({ plan, ...fencing, ...how }));
+    return { ...ended, rows: ended.outcomes.flatMap(({ rows }) => rows) };
+  };
+  const survey = await run(planned, { mode: 'survey' });
+  const canRun = survey.rows.length > 0 && survey.rows.every(({ failure }) => failure === null);
+  const confirm = async () => <Result {...await run(survey, { acceptLoss: true })} />;
   return {
-    shown: (
-      <>
-        <Survey rows={rows} />
-        {leftOut.length > 0 && <p>Left out: {leftOut.map(({ vm }) => vm).join(', ')}.</p>}
-        <Problems rows={rows} />
-      </>
-    ),
-    confirm: canRun ? async () => <Result rows={await run({ acceptLoss: true })} /> : undefined,
+    shown: <><Survey rows={survey.rows} /><Problems {...survey} /></>,
+    confirm: canRun ? confirm : undefined,
   };
 }
 

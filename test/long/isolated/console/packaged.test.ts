@@ -3,7 +3,7 @@
  * browser on a third. Each case builds on those before it.
  */
 import { execFileSync } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
@@ -15,6 +15,7 @@ import { installationRoot } from '../../../../lib/installation.ts';
 import { gesturesOn } from '../../../support/browser.ts';
 import { describeWith, missingForLab, missingPrograms } from '../../../support/lab-needs.ts';
 import { testMsMax } from '../../../support/machines-demo.ts';
+import { diskImage } from './boot-images.ts';
 
 const patiently = { timeout: 300_000, interval: 3_000 };
 const booted = 'witness ready';
@@ -148,14 +149,34 @@ describeWith('the page of an installed cluster', [...missingForLab(), ...missing
   });
 
   it('recovers the VM by its name on the command line when its host dies', async () => {
+    const image = '/var/lib/novacron/images/tiny.raw';
+    writeFileSync(h2.path(image), diskImage());
+    await h1.run(`for vm in sound damaged; do
+      novacron vm create $vm --host h2 --image ${image} --memory 64M
+      novacron protect $vm --to backups; done`);
     await h2.vanish();
     await expect.poll(() => h1.run('novacron vm stranded'), patiently).toContain('novacron recover web');
-    await open('overview');
-    await web.control('button', 'Recover 1 VM…').waitFor();
-    await look('lost-host');
     expect(await h1.novacron('recover web --yes')).toMatchObject({ failure: { code: 'recovery/unfenced' } });
     console.info(await h1.run('novacron recover web --fence "h2 has no power" --yes'));
     expect(await h1.run('novacron vm list')).toMatch(/web +running +h1/);
     await expect.poll(() => h1.run('novacron vm logs web'), patiently).toContain(booted);
+  });
+
+  it('recovers the rest of that host in the page, without a VM whose points are damaged', async () => {
+    await h1.run('find /mnt/backups/vms/damaged* -type f -exec shred --exact --iterations=1 {} +');
+    await open('overview');
+    await web.click('button', 'Recover 2 VMs…');
+    await web.fill({ 'How do you know that h2 is off?': 'It has no power' });
+    await web.click('button', 'Review');
+    await web.sees('damaged is left out');
+    await look('review');
+    await web.click('button', 'Recover');
+    await web.row(/sound.*Running.*h1/).waitFor();
+    await look('recovered');
+    // Ends are recorded in their order, so this later one shows that all recoveries are there.
+    await h1.run('novacron vm stop sound --grace 0');
+    const audit = () => h1.run('novacron audit list');
+    await expect.poll(audit, patiently).toMatch(/stopVm.*succeeded/);
+    expect((await audit()).match(/recoverVms.*succeeded/g), 'a review is no recovery').toHaveLength(2);
   });
 });
