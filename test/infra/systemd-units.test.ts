@@ -31,7 +31,7 @@ test('each unit starts a program of this project', () => {
   expect(units.length).toBeGreaterThan(2);
   for (const name of units.filter((one) => one !== 'novacron-bridge.service')) {
     const [program = '', main = '', ...rest] =
-      /^ExecStart=(.*)$/m.exec(readFileSync(join(folder, name), 'utf8'))?.[1]?.split(' ') ?? [];
+      /^ExecStart=(?:\S+setpriv \S+ )?(.*)$/m.exec(readFileSync(join(folder, name), 'utf8'))?.[1]?.split(' ') ?? [];
     const native = program.replace(`${installed}native/target/release/novacron-`, '');
     const source = native === program ? main.replace(installed, '') : `native/${native}/Cargo.toml`;
     if (native === program) expect(program).toBe(`${installed}node_modules/.bin/node`);

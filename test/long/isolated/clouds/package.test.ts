@@ -49,6 +49,13 @@ describeInLab('clouds from the package', () => {
     for (const cloud of clouds) expect(await h1.novacron(`cloud sweep ${cloud} --dry-run`)).toMatchObject({ runs: [] });
   }, 1_200_000);
 
+  it("leaves root's worker the right to give a helper guest its own user", async () => {
+    const status = await h1.run(`cat /proc/$(systemctl show -P MainPID ${unit})/status`);
+    const capSetuid = 1n << 7n;
+    expect(BigInt(`0x${/CapEff:\t(\w+)/.exec(status)![1]}`) & capSetuid).toBe(capSetuid);
+    expect(status).toContain('NoNewPrivs:\t1');
+  });
+
   it('restarts the cloud worker in an upgrade', async () => {
     const invocation = () => h1.run(`systemctl is-active ${unit}; systemctl show --property=InvocationID ${unit}`);
     const before = await invocation();
