@@ -117,7 +117,8 @@ describe.each(cloudProviders)('%s', (provider) => {
     const puts = cloud.requests.filter((name) => /^(PutSnapshotBlock|PutPage|objects\.insert)$/.test(name)).length;
     // Azure's footer, and GCP's marker (twice), manifest and its two pages, are not blocks of the disk.
     const blocks = puts - { aws: 0, azure: 1, gcp: 5 }[provider];
-    expect(blocks * cloudTraits[provider].blockBytes / sizeBytes).toBeLessThanOrEqual(1.1);
+    const putBytes = provider === 'gcp' ? mib : cloudTraits[provider].blockBytes;
+    expect(blocks * putBytes / sizeBytes).toBeLessThanOrEqual(1.1);
     const { id } = await adapter.launch(await adapter.prepare({ key, instanceType, firmware: 'bios', disks }));
     const [file = ''] = cloud.diskFiles(id);
     for (let offset = 0; offset < sizeBytes; offset += mib / 2) {
