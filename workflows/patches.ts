@@ -74,4 +74,6 @@ export const patches = {
   grantsKeys: 'grants-keys',
   /** A guest that no agent can inspect is judged on a copy of its disks. */
   inspectsGuestCopies: 'inspects-guest-copies',
+  /** A failure after a restart does not start the VM again. */
+  restartsOnce: 'restarts-once',
 } as const;

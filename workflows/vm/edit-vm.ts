@@ -1,5 +1,5 @@
 /** Day-two operations on a VM: a new spec, a reboot, and its logs. */
-import { setWorkflowOptions } from '@temporalio/workflow';
+import { patched, setWorkflowOptions } from '@temporalio/workflow';
 import { editObstacle, type EditVmInput } from '../../contracts/guest/edit.ts';
 import { restartReasons, specDifferences } from '../../contracts/guest/spec-versions.ts';
 import type { HostName } from '../../contracts/identity.ts';
@@ -11,6 +11,7 @@ import {
 } from '../../contracts/workflow-input.ts';
 import { withFollowedNames } from '../dns/follow-names.ts';
 import { codedFailure } from '../failure-of.ts';
+import { patches } from '../patches.ts';
 import { runPublic } from '../public-workflow.ts';
 import { controlSteps, creationSteps, hostSteps } from '../step-options.ts';
 import { addedImages, findImages } from './find-images.ts';
@@ -47,11 +48,16 @@ export async function whileStopped(
     return { host, ...await hostSteps(host).startVm({ version: 1, vm, epoch }) };
   };
   const { host, epoch } = await controlSteps.desire({ vm, desired: 'stopped' });
-  run.undo.push('start', async () => void await start());
+  let hasStarted = false;
+  run.undo.push('start', async () => {
+    // A later step may have failed because somebody stopped the VM.
+    if (!hasStarted || !patched(patches.restartsOnce)) await start();
+  });
   run.enter('stop', host);
   const { warnings } = await shutDown(host, { vm, epoch, graceMs });
   await work?.({ host, epoch });
   const started = await start();
+  hasStarted = true;
   return warnings ? { ...started, warnings: [...warnings, ...started.warnings ?? []] } : started;
 }
 
