@@ -23,8 +23,10 @@ export interface RecoveryPlans {
 
 type RunPlan = (plan: RecoveryPlan) => Promise<RecoveryOutcome>;
 
+/** Later runs drop all refused VMs at once, because the VMs that fit are down meanwhile. */
+const singleGroupRunCountMax = 5;
 /** A run can refuse VMs at three steps: for their points, their new hosts and their disks. */
-const runCountMax = 4;
+const runCountMax = singleGroupRunCountMax + 4;
 
 /** Such as a sign that the host is alive, or that another recovery is under way. */
 const concernsAll = ({ code }: FailureReport): boolean =>
@@ -43,11 +45,25 @@ function refusedVms({ rows, failure }: RecoveryOutcome, { inseparable }: Recover
   });
 }
 
+/** A partner that was placed took room, for want of which other VMs may have been refused. */
+function firstPlacedGroup(
+  refused: LeftOutVm[], { rows }: RecoveryOutcome, { inseparable }: RecoveryPlans,
+): LeftOutVm[] | undefined {
+  const placed = new Set<string>(
+    rows.filter(({ host, failure }) => host !== null && failure === null).map(({ vm }) => vm));
+  const partner = refused.find(({ vm }) => placed.has(vm));
+  const group = partner && inseparable.find((vms) => vms.includes(partner.vm));
+  return group && refused.filter(({ vm }) => group.includes(vm));
+}
+
 async function runOne(whole: RecoveryPlan, all: RecoveryPlans, run: RunPlan) {
   const leftOut: LeftOutVm[] = [];
   for (let [plan, count] = [whole, 1]; ; count += 1) {
     const outcome = await run(plan);
-    const refused = refusedVms(outcome, all);
+    let refused = refusedVms(outcome, all);
+    if (count <= singleGroupRunCountMax) {
+      refused = firstPlacedGroup(refused, outcome, all) ?? refused;
+    }
     const vms = plan.vms.filter(({ name }) => !refused.some(({ vm }) => vm === name));
     if (refused.length === 0 || vms.length === 0 || count === runCountMax) {
       return { plan, outcome, leftOut, refused };
