@@ -58,6 +58,9 @@ export interface VmmExit {
   readonly toldBySignal?: number;
 }
 
+export const isGuestPowerOff = (exit: VmmExit | null): boolean =>
+  exit?.code === 0 && exit.toldBySignal === undefined;
+
 /** Begins the lines of one VMM in its log. */
 const launchMark = 'novacron: a VMM is started';
 

@@ -29,7 +29,8 @@ import {
 import { keepSnapshotDisks } from './disk/snapshot-disks.ts';
 import { makeDirectory, readTail } from './durable-file.ts';
 import {
-  awaitReaped, isVmmAlive, killAndReap, readExit, readGuard, type GuardedVmm, type VmmExit,
+  awaitReaped, isGuestPowerOff, isVmmAlive, killAndReap, readExit, readGuard,
+  type GuardedVmm, type VmmExit,
 } from './guard-process.ts';
 import { applyDiskLimits } from './hardware/disk-backends.ts';
 import { readGenerationId } from './hardware/generation-id.ts';
@@ -394,8 +395,8 @@ export class Hypervisor {
         this.#log.info({ vm, why: String(error) }, 'the guest did not shut down in time');
       }
     }
-    await this.killVm(vm);
-    return { byGuest: false };
+    // The monitor also fails when the guest has just shut down.
+    return { byGuest: isGuestPowerOff(await this.killVm(vm)) };
   }
 
   /**

@@ -6,7 +6,7 @@
  */
 import type { HostName, VmName } from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
-import type { VmmExit } from '../../hypervisor/guard-process.ts';
+import { isGuestPowerOff, type VmmExit } from '../../hypervisor/guard-process.ts';
 
 /** The runner's observations of a stopped VM. */
 export interface StoppedVm {
@@ -40,9 +40,6 @@ export function stoppedStep({ entry, host, exit, endedHere, ranHere }: StoppedVm
   if (!isOnPurpose) return 'start';
   return ranHere || entry.phase === 'unsettled' ? 'record' : 'leave';
 }
-
-export const isGuestPowerOff = (exit: VmmExit | null): boolean =>
-  exit?.code === 0 && exit.toldBySignal === undefined;
 
 /** Describes a VMM's exit for the ledger's record. */
 export function exitText(exit: VmmExit | null): string {
