@@ -8,7 +8,9 @@ import type { RepositoryEntry, RepositorySecrets } from '../../contracts/recover
 import { secretFileMode, writeFileAtomically } from '../../lib/atomic-file.ts';
 import { encryptSecrets, maintenanceCredentials } from '../../lib/repository/registry.ts';
 import { Repository } from '../../lib/repository/repository.ts';
-import { directoryOf, shareRepository } from '../../lib/repository/shared-directory.ts';
+import {
+  directoryOf, rootFileSystemNotices, shareRepository,
+} from '../../lib/repository/shared-directory.ts';
 import type { ClientContext } from '../context.ts';
 import { hasCode } from '../failure-of-error.ts';
 import { scheduleMaintenance } from '../operations/schedules.ts';
@@ -155,6 +157,6 @@ export async function addRepository(
   }
   return {
     repository: { ...viewOf(settings), retention: tiers }, ...prepared, schedule, sharing,
-    notices: [...directoryNotices, ...notices],
+    notices: [...directoryNotices, ...await rootFileSystemNotices(name, url), ...notices],
   };
 }

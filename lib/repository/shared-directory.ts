@@ -13,6 +13,8 @@ import { promisify } from 'node:util';
 export const repositoryGroup = { name: 'novacron-repository', gid: 60_900 } as const;
 
 export const sharedMode = 0o2770;
+/** Begins the answer of novacron-directory@.service when it lacks permission. */
+export const notOwnedCause = 'root does not own it';
 /** The top level of both formats. An object that is being written has `#` and a number. */
 const ownEntry = /^((novacron-repository|clock)(#\d+)?|keys|locks|probes|records|vms)$/;
 /** What file systems and file servers put into any directory. */
@@ -24,6 +26,15 @@ export const isForeignEntry = (name: string): boolean =>
 
 export const isShared = (directory: Stats, gid: number): boolean =>
   directory.gid === gid && (directory.mode & 0o7777) === sharedMode;
+
+/** A mount point on which nothing is mounted looks like any other empty directory. */
+export async function rootFileSystemNotices(repository: string, url: string): Promise<string[]> {
+  const directory = directoryOf(url);
+  if (directory === null || (await stat(directory)).dev !== (await stat('/')).dev) return [];
+  return [`${directory} is on the root file system, so it can fill that and is lost with this `
+    + `machine. If it should be a mount, run \`novacron repository remove ${repository}\`, `
+    + 'mount it, and add it again'];
+}
 
 const run = promisify(execFile);
 

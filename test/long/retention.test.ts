@@ -58,7 +58,7 @@ describeInLab('retention', () => {
   it('warns of a new directory and a bare m, and frees the name of a removed repository', async () => {
     const wrong = `${site.directory}-typo`;
     expect(await add('offsite', wrong, '--retention', 'all:6m')).toMatchObject({ exitCode: 0,
-      repository: { retention: [{ keepMs: 360_000 }] }, notices: [saying('did not exist'), saying('6mo for months')] });
+      repository: { retention: [{ keepMs: 360_000 }] }, notices: expect.arrayContaining([saying('did not exist'), saying('6mo for months')]) });
     expect(await add('offsite', site.directory)).toMatchObject({ failure: { detail: saying('repository remove offsite') } });
     expect(await site.run('repository', 'remove', 'offsite', '--yes')).toMatchObject({ deletedSchedules: ['maintain-offsite'] });
     expect(existsSync(join(wrong, 'novacron-repository'))).toBe(true);
@@ -73,7 +73,7 @@ describeInLab('retention', () => {
     expect(await set('all:1y', '--vm', 'wbe')).toMatchObject({ failure: { code: 'vm/unknown' } });
     expect(await set('all:1h,daily:60,monthly:12', '--label', 'tier=db')).toMatchObject({ outcome: 'stored', replaced: [] });
     expect(await set('all:1h,daily:3')).toMatchObject({ ok: false, outcome: 'preview', replaced: [], expiring: [{ vm: 'web' }] });
-    expect(await add('offsite', site.directory, '--retention', 'all:5min')).toMatchObject({ exitCode: 0, notices: [saying('retention undo')] });
+    expect(await add('offsite', site.directory, '--retention', 'all:5min')).toMatchObject({ exitCode: 0, notices: expect.arrayContaining([saying('retention undo')]) });
     await maintainAfter(24, 24);
     expect(await askOperator(stage, 'retention', 'show', 'offsite', '--points')).toMatch(/keep their points until.*web +11 /s);
     expect(await site.run('retention', 'undo', 'offsite')).toMatchObject({ replaced: [], rules: [{ tiers: saying('1d:30d') }, {}] });

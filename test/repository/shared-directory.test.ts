@@ -3,8 +3,13 @@ import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { runCommand } from '../../lab/command.ts';
-import { giveToGroup } from '../../lib/repository/shared-directory.ts';
+import { giveToGroup, rootFileSystemNotices } from '../../lib/repository/shared-directory.ts';
 import { commitWrite, directoryRepository, noise, openWriter } from './fixtures.ts';
+
+it('warns of a directory on the root file system, but not of a mount or a bucket', async () => {
+  expect(await rootFileSystemNotices('local', 'file:///etc')).toEqual([expect.stringMatching(/root file system.*remove local/)]);
+  for (const url of ['file:///proc', 's3://bucket/prefix']) expect(await rootFileSystemNotices('far', url)).toEqual([]);
+});
 
 it('gives the group everything that a repository holds', async () => {
   const { repository, directory } = await directoryRepository();

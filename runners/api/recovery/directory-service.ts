@@ -7,7 +7,7 @@ import {
 } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import {
-  findClosedParent, isSystemEntry, sharedMode,
+  findClosedParent, isSystemEntry, notOwnedCause, sharedMode,
 } from '../../../lib/repository/shared-directory.ts';
 
 const [roots, gid] = [process.argv.slice(2), process.getgid!()];
@@ -36,7 +36,7 @@ async function share(path: string): Promise<void> {
 
 const causes: Readonly<Record<string, string>> = {
   ENOENT: 'its parent does not exist', ENOTDIR: 'it is not a directory', EROFS: 'it is read-only',
-  EPERM: 'root does not own it', EACCES: 'root does not own it or its parent',
+  EPERM: notOwnedCause, EACCES: `${notOwnedCause} or its parent`,
 };
 
 await share(readFileSync(0, 'utf8')).catch(({ code = '', message }: NodeJS.ErrnoException) =>

@@ -144,6 +144,7 @@ describeWith('the page of an installed cluster', [...missingForLab(), ...missing
     expect(await state()).toBe(before);
     expect(await h1.run('stat -c "%a %U" /run/novacron-directory.sock')).toBe('600 novacron-api\n');
     await tryLocation('/srv/local', '/srv/local did not exist and was created');
+    await web.sees('/srv/local is on the root file system');
     await look('warnings');
     expect([...await h1.failedUnits(), ...await h2.failedUnits()]).toEqual([]);
   });
