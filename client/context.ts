@@ -21,7 +21,7 @@ export interface ClientContext {
   readonly optionName: OptionName;
   /** Aborted when the client is closed. */
   readonly closed: AbortSignal;
-  /** Set by the CLI, which prints how it reads an ambiguous value. */
+  /** Takes warnings about the input. Set by the CLI, and by the API for a long operation. */
   readonly warn?: (warnings: readonly string[]) => void;
   /** Set by the API server, which starts long operations for its callers. */
   readonly origin?: Origin | undefined;

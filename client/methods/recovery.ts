@@ -103,8 +103,8 @@ export type Drills = ReturnType<typeof drillsOf>;
 export const drillsOf = (run: Operations, context: ClientContext) => ({
   /** Starts a drill of a plan or a plan file, and returns its id. */
   start: async (
-    plan: PlanSource, { request }: OptionsOf<'runDrill', 'plan'> = {},
-  ): Promise<string> => (await run.runDrill({ plan, request })).id,
+    plan: PlanSource, { request, strict }: OptionsOf<'runDrill', 'plan'> = {},
+  ): Promise<string> => (await run.runDrill({ plan, request, strict })).id,
   get: (id: string): Promise<Drill> => run.getDrill({ drill: id }),
   /** Waits for the end. A failed drill is a result, not an error. */
   wait: (id: string, options?: WaitOptions<Drill>): Promise<Drill> => awaitState(

@@ -23,11 +23,18 @@ const drilling: Workflow<{ plan: RecoveryPlan; request: RequestId }, SignedDrill
 export const runDrill = longOperation({
   route: 'POST /v1/drills', command: 'drill run <plan>', access: 'operate', resource: 'plan',
   summary: 'Boot isolated copies of the VMs of a recovery plan, and check them',
-  input: { plan: kinds.plan, request: kinds.request },
+  input: {
+    plan: kinds.plan, request: kinds.request,
+    strict: kinds.toggle('refuse a plan with a check that cannot pass, instead of warning'),
+  },
   workflow: drilling, result: results.drillOutcome,
-  prepare: async (context, { plan, request }) => {
+  prepare: async (context, { plan, request, strict }) => {
     const obstacle = await findImpossibleCheck(context, readDrillPlan(plan));
-    if (obstacle !== null) throw new CodedError('drill/check', obstacle);
+    if (obstacle !== null) {
+      if (strict) throw new CodedError('drill/check', obstacle);
+      // Programs written for 0.2.0 expect the report of a failed drill.
+      context.warn?.([`the drill will fail, as ${obstacle}`]);
+    }
     return { plan, request };
   },
 });

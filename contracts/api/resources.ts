@@ -29,6 +29,7 @@ export const operationView = z.object({
   progress: details.optional().describe('While it runs; the fields depend on `kind`'),
   result: details.optional().describe('The outcome, also that of a failed operation'),
   failure: failure.optional(),
+  warnings: z.array(text).optional().describe('About the input; only in the answer to the start'),
 }).meta({ id: 'Operation' });
 export type OperationView = z.infer<typeof operationView>;
 

@@ -139,9 +139,14 @@ export async function startOperation<Call extends Starter>(
     actor: call.principal.name, ...(project && { project }), ...(expected && { expected }),
     ...(!call.may(undefined) && { byMember: true }),
   };
-  const { id } = await start({ ...call, origin: memo });
+  const warnings: string[] = [];
+  const warn = (more: readonly string[]): void => void warnings.push(...more);
+  const { id } = await start({ ...call, origin: memo, warn });
   const run = await describeRun(call.backend, id);
-  if (!isForeign(run, memo, call.request)) return viewOfRun(call, run, { withProgress: false });
+  if (!isForeign(run, memo, call.request)) {
+    const view = await viewOfRun(call, run, { withProgress: false });
+    return warnings.length === 0 ? view : { ...view, warnings };
+  }
   throw new CodedError('api/key-reused',
     'another identity has used it, or it was used for an earlier VM of this name');
 }

@@ -31,11 +31,11 @@ async function cluster(vms: Record<string, object>, stored = Object.keys(vms)) {
   /** As in the workflow, one VM's `refusal` ends the run before any change. */
   const result = (id: string) => {
     const rows = starts.find(({ workflowId }) => workflowId === id).args[0].plan.vms.map(({ name }: any) => {
-      const { refusal } = (vms[name] ?? {}) as { refusal?: FailureCode };
+      const { refusal, row } = (vms[name] ?? {}) as { refusal?: FailureCode; row?: object };
       return { vm: name, survey: null, fencing: null, state: 'unchanged', host: null, reused: null, achievedRtoMs: null,
-        failure: refusal ? failureReport(refusal, 'the cause') : null };
+        failure: refusal ? failureReport(refusal, 'the cause') : null, ...row };
     });
-    return { rows: rows.some(({ failure }: any) => failure) ? rows : [], failure: null };
+    return { rows: rows.some(({ failure, host }: any) => failure ?? host) ? rows : [], failure: null };
   };
   const temporal = fakeTemporal({ result, query: () => [], list: () => [] }, starts);
   const backend = { ledger: async () => ledger, temporal: async () => temporal, close: async () => undefined,
@@ -61,6 +61,13 @@ it('recovers a VM by its name, with no more consent than was given, unless a fil
   writeFileSync(join(folder, 'db'), '{name: shop, repository: vault, vms: [{name: other}]}');
   expect((await run('recover db')).inputs).toMatchObject([{ plan: { name: 'shop' } }]);
   expect((await run('recover db,')).inputs).toMatchObject([{ plan: { name: 'db' } }]);
+});
+
+it('prints "healthy" only for a VM that has passed a check', async () => {
+  const after = (...checks: object[]) => ({ row: { state: 'healthy', host: 'h1', checks } });
+  const { run } = await cluster({ web: after(), db: after({ passed: true }) });
+  expect((await run('recover db,web')).text).toMatch(/db .*healthy on h1\nweb .*running on h1/);
+  expect(JSON.parse((await run('recover web --json')).text).vms).toMatchObject([{ state: 'healthy' }]);
 });
 
 it('refuses what it cannot mean', async () => {
@@ -146,8 +153,10 @@ it('drills a VM by its name, and refuses a check that cannot pass before anythin
   const write = (check: string) => writeFileSync(join(folder, 'p.yaml'), `{name: p, repository: offsite, vms: [{name: web, checks: [${check}]}]}`);
   write('{http: {}}');
   // As in 0.2.0, which ran such a drill until it failed.
+  expect(await run('drill run p.yaml'))
+    .toMatchObject({ inputs: [{}], text: expect.stringMatching(/warning: the drill will fail.*has no fixed address/) });
   const failed = (text: string) => ({ ...refused(text), exitCode: 4 });
-  for (const line of ['drill run p.yaml', 'drill web --tcp 22']) {
+  for (const line of ['drill run p.yaml --strict', 'drill web --tcp 22']) {
     expect(await run(line), line).toMatchObject(failed('has no fixed address'));
   }
   expect(await run('drill web --agent')).toMatchObject(failed('guestAgent'));

@@ -112,8 +112,12 @@ export function addDrillCommands(program: Command, context: Context): void {
   const { act, offer, offerWith, world, client: { drills } } = context;
   const drill = program.command('drill').description('prove that protected VMs can be recovered');
   const outOption = ['--out <directory>', 'write the signed report as JSON and HTML'] as const;
-  offerWith(asDefault(takingVms(runDrill, planDrill)), async (input, flags: Options) =>
-    follow(context, (await runDrill.run(context, await withDrillPlan(context, input))).id, flags))
+  offerWith(asDefault(takingVms(runDrill, planDrill)), async (input, flags: Options) => {
+    const given = await withDrillPlan(context, input);
+    const isFile = typeof given.plan === 'string';
+    const { id } = await runDrill.run(context, isFile ? given : { ...given, strict: true });
+    return follow(context, id, flags);
+  })
     .description('boot isolated copies of VMs and check them; `drill VM` is short for this')
     .option(...outOption);
   offerWith(planDrill, async (input) => {

@@ -35,9 +35,10 @@ function riskText({ survey, fencing }: RecoveryRow): string {
     + `last seen ${formatMillis(survey.silentForMs)} ago`;
 }
 
-function stateText({ state, host, reused, achievedRtoMs }: RecoveryRow): string {
+function stateText({ state, host, reused, achievedRtoMs, checks }: RecoveryRow): string {
+  const known = state === 'healthy' && checks.length === 0 ? 'running' : state;
   const place = state === 'unchanged' ? host ?? '-'
-    : `${state} ${state === 'sealed' ? 'for' : 'on'} ${host}`;
+    : `${known} ${state === 'sealed' ? 'for' : 'on'} ${host}`;
   const fetched = reused && formatBytes(bytes(reused.downloadedBytes));
   return place + (achievedRtoMs === null ? '' : ` after ${formatMillis(achievedRtoMs)}`)
     + (fetched === null ? '' : `, kept disks updated with ${fetched}`);

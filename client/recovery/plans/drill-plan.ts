@@ -62,10 +62,11 @@ export async function findImpossibleCheck(
   const vms = plan.vms.filter(({ checks }) => checks.some((one) => one.agent ?? usesNetwork(one)));
   // A cloud runs only the console checks.
   if (vms.length === 0 || (host === undefined && clouds.length > 0)) return null;
-  const points = await readNewestPoints(
-    await clusterOf(context), vms.map(({ name }) => ({ vm: name, repository })));
+  const wanted = vms.map(({ name }) => ({ vm: name, repository }));
+  const points = await clusterOf(context)
+    .then((cluster) => readNewestPoints(cluster, wanted)).catch(() => null);
   for (const { name, checks } of vms) {
-    const spec = points.get(name)?.point?.spec;
+    const spec = points?.get(name)?.point?.spec;
     for (const check of checks) {
       const obstacle = spec && obstacleOf(check, withPlanAddress(plan, spec));
       if (obstacle) return `the check "${describeCheck(check)}" cannot pass: ${name} ${obstacle}`;

@@ -1,10 +1,11 @@
 /** Generated from the definitions: one input has one effect and one result in the CLI, the API and the client. */
-import { afterAll, describe, expect, it, vi } from 'vitest';
+import { afterAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { runCommandLine } from '../../../cli/program.ts';
 import type { Definition } from '../../../client/definition.ts';
 import { readFields } from '../../../client/input/field.ts';
 import { createClient } from '../../../client/novacron.ts';
 import * as definitions from '../../../client/operations/index.ts';
+import * as drillPlans from '../../../client/recovery/plans/drill-plan.ts';
 import { parseRollOutInput } from '../../../contracts/rollout/input.ts';
 import { api, world, writes } from './recording-cluster.ts';
 import { alternatives, commandLine, fullInput, leastInput, requestOf } from './samples.ts';
@@ -110,6 +111,18 @@ async function expectParity(id: string, definition: Definition, given: Input): P
   expect(ofCli, argv.join(' ')).toEqual(ofClient);
   return code;
 }
+
+it('starts a drill whose check cannot pass, as 0.2.0 did, unless it is strict', async () => {
+  const finding = vi.spyOn(drillPlans, 'findImpossibleCheck').mockResolvedValue('db has no agent');
+  onTestFinished(() => finding.mockRestore());
+  const { plan } = leastInput('runDrill', definitions.runDrill);
+  expect(await api.admin('POST /v1/drills', { plan }))
+    .toMatchObject({ status: 202, body: { warnings: ['the drill will fail, as db has no agent'] } });
+  expect(await api.admin('POST /v1/drills', { plan, strict: true })).toMatchObject({ status: 409 });
+  const { drills } = contextFor(definitions.runDrill).client;
+  expect(await drills.start(plan)).toMatch(/^drill\/shop/);
+  await expect(drills.start(plan, { strict: true })).rejects.toMatchObject({ code: 'drill/check' });
+});
 
 const spoil = (value: unknown): unknown =>
   (Array.isArray(value) ? value.map(spoil) : typeof value === 'number' ? -1 : '!?');

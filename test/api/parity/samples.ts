@@ -94,6 +94,7 @@ const samples: Record<string, Sample> = {
     words: ({ mode, acceptLoss }) => `recover plan.json ${mode ? '--dry-run' : ''} ${acceptLoss ? '--yes' : ''}`,
   },
   planRecovery: { values: { vms: ['far'], host: undefined }, needs: ['vms', 'from'], words: ({ vms }) => `recover ${vms} --print-plan` },
+  runDrill: { values: { strict: true } },
   planDrill: { values: { vms: ['db'], console: 'ready', tcp: 22, agent: true }, needs: ['from'] },
   planStandby: { words: () => 'cloud standby start plan.json --plan' },
   addDnsZone: { needs: ['hook'], words: ({ zone, secretKey }) => `dns add ${zone} ${secretKey ? '--key-file dns.key' : ''}` },

@@ -7,7 +7,8 @@ import { inputOf, More, OperationFields } from '../../parts/operation-form.tsx';
 import type { Operation } from '../../resources.ts';
 
 export const showDrill = ({ workflowId }: Operation): void => goTo(url`#/drills/${workflowId}`);
-const start = (plan: object): Promise<void> => call('runDrill', { plan }).then(showDrill);
+const start = (plan: object): Promise<void> =>
+  call('runDrill', { plan, strict: true }).then(showDrill);
 
 export const planOfForm = (form: Fields) => call('planDrill', inputOf('planDrill', form));
 
