@@ -9,6 +9,9 @@ import type { FailureCode, FailureReport } from '../contracts/failures.ts';
 export const codedFailure = (code: FailureCode, detail: string): ApplicationFailure =>
   ApplicationFailure.create(failureFields(code, detail));
 
+export const timeoutDetail = (step: string, { timeoutType }: TimeoutFailure): string =>
+  `${step}: the step did not ${timeoutType === 'SCHEDULE_TO_START' ? 'start' : 'answer'} in time`;
+
 /** Rethrows any error as a `codedFailure`, so that callers and Temporal's UI see its code. */
 export function rethrowCoded(error: unknown): never {
   const { code, detail } = failureOf(error);
@@ -37,7 +40,7 @@ export function failureOf(error: unknown): FailureReport {
   const coded = readFailure(error);
   if (coded !== null) return coded;
   if (error instanceof ActivityFailure && error.cause instanceof TimeoutFailure) {
-    return failureReport('host/unreachable', `${error.activityType}: ${error.cause.timeoutType}`);
+    return failureReport('host/unreachable', timeoutDetail(error.activityType, error.cause));
   }
   return failureReport('internal', error instanceof Error ? error.message : String(error));
 }

@@ -17,7 +17,7 @@ import type { HostName, VmName } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
 import type { ReplicationHostActivities } from '../../contracts/recovery/protection.ts';
-import { codedFailure, failureOf } from '../failure-of.ts';
+import { codedFailure, failureOf, timeoutDetail } from '../failure-of.ts';
 import { patches } from '../patches.ts';
 
 /** Temporal's failure for an activity that the worker does not have. */
@@ -57,7 +57,7 @@ function onCloudWorker(maximumAttempts: number, options: ActivityOptions = {}): 
     steps[name]!(input).catch((error: unknown) => {
       const cause = error instanceof ActivityFailure ? error.cause : undefined;
       if (cause instanceof TimeoutFailure) {
-        throw codedFailure('cloud/unreachable', `${name}: ${cause.timeoutType}`);
+        throw codedFailure('cloud/unreachable', timeoutDetail(name, cause));
       }
       const isUnknown = cause instanceof ApplicationFailure && cause.type === unknownActivity;
       if (isUnknown && withoutStep[name] !== undefined) return withoutStep[name]();

@@ -6,6 +6,7 @@ import type { Backend } from '../../../client/backend.ts';
 import type { ResultOf } from '../../../client/definition.ts';
 import { cancelCreation, listOperations } from '../../../client/operations/tasks.ts';
 import { operationView, type OperationView } from '../../../contracts/api/resources.ts';
+import { repairNamesType } from '../../../contracts/dns/activities.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import { readOnlyWorkflows } from '../../../contracts/run-end.ts';
 import { createVmType } from '../../../contracts/vm-lifecycle.ts';
@@ -19,6 +20,8 @@ const pollEveryMs = 500;
 const listedCountMax = 200;
 /** One page. Temporal cannot filter by project, which is in a run's memo or only in the ledger. */
 const searchedCountMax = 1_000;
+/** The repair of DNS names always runs. */
+const unlistedTypes = [...readOnlyWorkflows, repairNamesType];
 
 const read = async (call: Call, id: string): Promise<OperationView> =>
   operationView.parse(await viewOfRun(call, await findRun(call.backend, id)));
@@ -45,7 +48,7 @@ async function watch(call: Call, id: string): Promise<Response> {
 
 async function readRunning(backend: Backend) {
   const query = ["ExecutionStatus = 'Running'",
-    ...readOnlyWorkflows.map((type) => `WorkflowType != '${type}'`)].join(' AND ');
+    ...unlistedTypes.map((type) => `WorkflowType != '${type}'`)].join(' AND ');
   const { workflow } = await backend.temporal();
   const runs: WorkflowExecutionInfo[] = [];
   for await (const run of workflow.list({ query, pageSize: searchedCountMax })) {
