@@ -106,6 +106,15 @@ describe('programs', () => {
 });
 
 it.each([
+  [['migrate'], []],
+  [['migrate', '--engines', 'direct,libvirt-tls'], ['libvirt']],
+  [['guest', '--kvm'], ['Debian 13 machine']],
+])('installs for the benchmark %j only what it needs', (args, expected) => {
+  const names = stepsFor({ purpose: 'bench', args }).map(({ name }) => name);
+  expect(names.filter((name) => /libvirt|machine/.test(name))).toEqual(expected);
+});
+
+it.each([
   [[], ['Debian 13 kernel', 'Debian guest']],
   [['machines-'], ['Debian 13 kernel']],
   [['web', 'libvirt-debian'], ['Debian guest']],

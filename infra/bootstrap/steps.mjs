@@ -201,6 +201,13 @@ const scenarioSteps = new Map([
 const demoSteps = (args) =>
   args.flatMap((arg) => scenarioSteps.get(arg.replace(/^--scenario=/, '')) ?? []);
 
+const libvirtStep = {
+  name: 'libvirt', after: ['system packages'],
+  run: (context) => installSystemPackages({ ...context, purpose: 'libvirt' }),
+};
+
+const benchSteps = (args) => (args.some((arg) => arg.includes('libvirt-tls')) ? [libvirtStep] : []);
+
 /** What isolated long tests would otherwise fetch from a Debian mirror on first use. */
 const mirrorSteps = [
   { ...libguestfsStep, tests: ['guest-files', 'ransomware-demo'] },
@@ -249,12 +256,14 @@ const installedSteps = ['kernel', 'system packages', 'Temporal', 'guest image'];
  */
 export const stepsFor = ({ purpose, args = [] }) => {
   const names = isCheckout ? stepsOfPart[purpose]?.(args) : installedSteps;
-  // These demos build a package, which the others need not wait for.
-  const isMachinesDemo = isCheckout && purpose === 'demo'
-    && args.some((arg) => /^(--scenario=)?(machines|control-loss)$/.test(arg));
-  const steps = allSteps(isMachinesDemo ? 'machines' : purpose)
+  // These demos and benchmarks build a package, which the others need not wait for.
+  const onMachines = { demo: /^(--scenario=)?(machines|control-loss)$/, bench: /^--kvm$/ }[purpose];
+  const needsMachines = isCheckout && args.some((arg) => onMachines?.test(arg));
+  const steps = allSteps(needsMachines ? 'machines' : purpose)
     .filter(({ name }) => names?.includes(name) ?? true);
-  const more = { sdk: stepsOfParts, long: longTestSteps, demo: demoSteps }[purpose];
+  const more = {
+    sdk: stepsOfParts, long: longTestSteps, demo: demoSteps, bench: benchSteps,
+  }[purpose];
   return [...steps, ...more?.(args) ?? []];
 };
 

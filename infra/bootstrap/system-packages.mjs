@@ -24,14 +24,15 @@ const forTests = [
   'python3-venv', 'bind9', ...browser];
 /** TLC is a Java program, and Maven fetches it. */
 const forModels = ['maven', 'default-jre-headless'];
+/** Without its services. */
+const libvirt = ['libvirt-daemon', 'libvirt-daemon-driver-qemu', 'libvirt-clients'];
 /**
- * Writes by libfabric, a routing daemon for addresses that follow their VMs, libvirt without its
- * services, what QEMU's migration-test is compiled with, Prometheus, the .deb's checkers, and two
- * DNS servers.
+ * Writes by libfabric, a routing daemon for addresses that follow their VMs, what QEMU's
+ * migration-test is compiled with, Prometheus, the .deb's checkers, and two DNS servers.
  */
 const forLong = [
-  'libfabric1', 'ibverbs-providers', 'bird2', 'libvirt-daemon', 'libvirt-daemon-driver-qemu',
-  'libvirt-clients', 'swtpm-tools', 'ninja-build', 'python3-venv', 'libglib2.0-dev', 'libzstd-dev',
+  'libfabric1', 'ibverbs-providers', 'bird2', ...libvirt,
+  'swtpm-tools', 'ninja-build', 'python3-venv', 'libglib2.0-dev', 'libzstd-dev',
   'zlib1g-dev', 'curl', 'prometheus', 'prometheus-alertmanager', 'lintian', 'man-db', ...browser,
   'bind9', 'knot',
 ];
@@ -40,7 +41,7 @@ const kernel = distribution().id === 'debian' ? 'linux-image-cloud-amd64' : 'lin
 const forFiles = ['guestfish', 'libguestfs-xfs', ...existsSync('/lib/modules') ? [] : [kernel]];
 const forPurpose = {
   test: forTests, ready: forTests, long: forLong, cluster: ['postgresql'], models: forModels,
-  bench: ['curl'], demo: ['curl'], machines: browser, files: forFiles, dns: ['bind9'],
+  bench: ['curl'], demo: ['curl'], machines: browser, files: forFiles, dns: ['bind9'], libvirt,
 };
 /** By package. Both would listen on port 53, and BIND would query the root servers. */
 const unwantedUnits = { bind9: 'named.service', knot: 'knot.service' };

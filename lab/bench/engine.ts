@@ -3,11 +3,11 @@ import type { LabHost } from '../network/plan.ts';
 
 /**
  * Engines by name; `direct` is the product, `relay` QEMU's own migration through the product's
- * relays, the others are QEMU's own in fair settings.
+ * relays, `libvirt-tls` the same through libvirt, the others are QEMU's own in fair settings.
  */
 export const engineNames = [
   'direct', 'relay', 'qemu', 'qemu-multifd', 'qemu-multifd-zstd', 'qemu-multifd-zstd3',
-  'qemu-xbzrle', 'qemu-postcopy', 'qemu-tls', 'qemu-multifd-tls',
+  'qemu-xbzrle', 'qemu-postcopy', 'qemu-tls', 'qemu-multifd-tls', 'libvirt-tls',
 ] as const;
 export type EngineName = (typeof engineNames)[number];
 export const isEngineName = (text: string): text is EngineName =>

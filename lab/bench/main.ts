@@ -17,6 +17,7 @@ import { addEngineCommand } from './engine/command.ts';
 import { addForecastCommand } from './forecast/command.ts';
 import { addGateCommand } from './gate/command.ts';
 import { addGroupCommand } from './group/command.ts';
+import { addGuestCommand } from './guest/command.ts';
 import { addLinkCommand } from './link/command.ts';
 import { addMigrateCommand } from './migrate-command.ts';
 import { addPlacementCommand } from './placement/command.ts';
@@ -34,6 +35,7 @@ import { addEvacuateCommand } from './wave/evacuation-command.ts';
 const program = new Command('bench')
   .description('Measures moves in a lab of network namespaces on this machine (needs root).');
 addMigrateCommand(program);
+addGuestCommand(program);
 addDiskCommand(program);
 addSizeCommand(program);
 addReturnCommand(program);

@@ -26,7 +26,7 @@ const figuresExplained = `
 Figures, the same for every engine:
   wholeMs          from the request until the engine is done: with the start of the target's VMM
                    and the end of the source's. direct: the whole workflow, verification included;
-                   details.steps has the times of its activities
+                   details.steps has the times of its activities. libvirt-tls: all of virsh migrate
   wholePartsMs     its parts, which sum to it: setupMs until the transfer starts, copyMs until the
                    source's STOP event, downtimeMs, and completionMs from RESUME on
   serviceMs        from the request until the guest answers from the target
@@ -92,6 +92,9 @@ interface MigrateFlags extends LinkFlags {
   readonly keep: boolean;
 }
 
+/** libvirt is installed only for a series that names it. */
+const defaultEngines = engineNames.filter((name) => name !== 'libvirt-tls');
+
 const engineName = (text: string): EngineName => {
   if (isEngineName(text)) return text;
   throw new InvalidArgumentError(`engines are ${engineNames.join(', ')}`);
@@ -150,7 +153,7 @@ export function addMigrateCommand(program: Command): void {
     .option('--pages <share>', 'full or partial', oneOf(['full', 'partial']), 'full')
     .option('--vcpus <n>', 'vCPUs of the guest', count, 2)
     .option('--runs <n>', 'runs of each engine', count, 3)
-    .option('--engines <list>', `of ${engineNames.join(',')}`, listOf(engineName), [...engineNames])
+    .option('--engines <list>', `of ${engineNames.join(',')}`, listOf(engineName), defaultEngines)
     .option('--multifd-channels <n>', `of the multifd peers: ${multifdChannelCounts.join(', ')}`,
       oneOf(multifdChannelCounts), defaultMultifdChannelCount)
     .option('--limit <seconds>', 'longest a move may take', seconds, 120)

@@ -9,6 +9,7 @@ import type { BenchEngine, EngineName, GuestOrder } from './engine.ts';
 import type { LinkWatch } from './link/watch.ts';
 import { brokenRun, measureRun } from './measure.ts';
 import type { GuestLoad, RunRecord } from './measure.ts';
+import { LibvirtEngine } from './engines/libvirt.ts';
 import { defaultMultifdChannelCount, QemuEngine } from './engines/qemu.ts';
 
 /** What a series measures. */
@@ -46,8 +47,8 @@ export interface SeriesPlace {
 
 /** The guest of engine number `index`. Pure. */
 export function guestOrder(
-  series: Pick<
-    SeriesOptions, 'memoryBytes' | 'vcpuCount' | 'dataBytes' | 'compressible' | 'debian' | 'load'>,
+  series: Pick<SeriesOptions, 'memoryBytes' | 'vcpuCount' | 'dataBytes' | 'compressible' | 'debian'>
+    & { readonly load: Pick<GuestLoad, 'workingSetBytes'> },
   image: Pick<GuestImage, 'kernelCommandLine'>, index: number,
 ): GuestOrder {
   const address = `${labNetworks.vmSegment}.${100 + index}/${labNetworks.prefixLength}`;
@@ -87,9 +88,9 @@ export async function makeEngine(
     readonly guest: GuestOrder; readonly index: number; readonly multifdChannelCount?: number;
   },
 ): Promise<BenchEngine> {
-  if (name !== 'direct') {
-    return new QemuEngine({ ...place, name, guest, index, multifdChannelCount });
-  }
+  const peer = { ...place, guest, index, multifdChannelCount };
+  if (name === 'libvirt-tls') return new LibvirtEngine(peer);
+  if (name !== 'direct') return new QemuEngine({ ...peer, name });
   if (place.makeDirect === null) throw new TypeError('the direct engine is not composed here');
   return await place.makeDirect(guest);
 }

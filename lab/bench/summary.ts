@@ -31,15 +31,15 @@ export interface EngineSummary {
   readonly figures: Readonly<Partial<Record<Figure, FigureSummary>>>;
 }
 
+export const spreadOf = (values: readonly number[]): FigureSummary =>
+  ({ median: quantile(values, 0.5), min: Math.min(...values), max: Math.max(...values) });
+
 function summarise(engine: EngineName, runs: readonly RunRecord[]): EngineSummary {
   const good = runs.filter((run) => run.guestVerified && run.outcome === 'completed');
   const figures: Partial<Record<Figure, FigureSummary>> = {};
   for (const name of comparedFigures) {
     const values = good.map((run) => run[name]).filter((value) => value !== null);
-    if (values.length === 0) continue;
-    figures[name] = {
-      median: quantile(values, 0.5), min: Math.min(...values), max: Math.max(...values),
-    };
+    if (values.length > 0) figures[name] = spreadOf(values);
   }
   const having = (outcome: RunRecord['outcome']): number =>
     runs.filter((run) => run.outcome === outcome).length;

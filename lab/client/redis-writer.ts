@@ -21,7 +21,7 @@ export interface ReadBack {
   readonly connectionLost: boolean;
 }
 
-const redisAt = ({ address, port }: { readonly address: string; readonly port: number }) =>
+export const redisAt = ({ address, port }: { readonly address: string; readonly port: number }) =>
   createClient({
     socket: {
       host: address, port, noDelay: true, connectTimeout: connectMsMax, reconnectStrategy: false,

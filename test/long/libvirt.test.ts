@@ -8,10 +8,11 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { placeGuestImage } from '../../lab/guest-image.ts';
+import { qemuUid, startLibvirtHost, type LibvirtHost } from '../../lab/libvirt/host.ts';
+import { writeQemuScript } from '../../lab/libvirt/qemu-script.ts';
 import { describeWith, missingForLab, missingPrograms } from '../support/lab-needs.ts';
-import { qemuUid, startLibvirtHost, type LibvirtHost } from '../support/libvirt-host.ts';
 import { until } from '../support/move-stage.ts';
-import { missingQemuTen, qemuTenScript } from '../support/qemu-ten.ts';
+import { missingQemuTen } from '../support/qemu-ten.ts';
 import { Relays, type RelayPair } from '../support/relays.ts';
 
 const missing = [...missingForLab(), ...missingQemuTen(), ...missingPrograms('libvirtd', 'virsh')];
@@ -29,7 +30,7 @@ async function writeDomain(dir: string): Promise<string> {
     <cmdline>${kernelCommandLine} novacron.pattern=16M novacron.rate=1M</cmdline>
   </os>
   <devices>
-    <emulator>${await qemuTenScript(dir)}</emulator>
+    <emulator>${await writeQemuScript(dir)}</emulator>
     <serial type="file">
       <source path="${dir}/console" append="on"><seclabel model="dac" relabel="no"/></source>
     </serial>

@@ -10,10 +10,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { runCommand } from '../../lab/command.ts';
+import { hideOwnModules, writeQemuScript } from '../../lab/libvirt/qemu-script.ts';
 import { buildMsMax } from '../../lab/machines/cached-folder.ts';
 import { describeWith, missingPrograms, missingRoot } from '../support/lab-needs.ts';
 import { buildMigrationTest } from '../support/qemu-migration-test.ts';
-import { hideOwnModules, missingQemuTen, qemuTenScript } from '../support/qemu-ten.ts';
+import { missingQemuTen } from '../support/qemu-ten.ts';
 import { Relays, type RelayPair } from '../support/relays.ts';
 
 const missing = [...missingRoot(), ...missingQemuTen(), ...missingPrograms('ninja', 'dpkg-source')];
@@ -95,7 +96,7 @@ describeWith('QEMU\'s own migration-test', missing, () => {
   beforeAll(async () => {
     dir = await mkdtemp(join(tmpdir(), 'novacron-qtest-'));
     [program, qemu, relays] = await Promise.all([
-      buildMigrationTest(), qemuTenScript(dir), Relays.open(join(dir, 'relays'))]);
+      buildMigrationTest(), writeQemuScript(dir), Relays.open(join(dir, 'relays'))]);
   }, buildMsMax);
   afterAll(() => rm(dir, { recursive: true }));
 

@@ -1,9 +1,9 @@
 /** A lab whose first host also runs libvirt, with its guests on the same bridge. */
 import { chmodSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { startLibvirtHost, type LibvirtHost } from '../../lab/libvirt/host.ts';
 import { vmBridge } from '../../lab/network/plan.ts';
 import { missingForLab, missingPrograms } from './lab-needs.ts';
-import { startLibvirtHost, type LibvirtHost } from './libvirt-host.ts';
 import { RestoreStage } from './restore-stage.ts';
 
 export const missingForLibvirt = (): string[] => [...missingForLab(), ...missingPrograms('libvirtd', 'virsh')];
@@ -30,7 +30,7 @@ export class LibvirtStage {
       mkdirSync(lab.file('domains'));
       chmodSync(lab.file('domains'), 0o755);
       return new LibvirtStage(lab, await startLibvirtHost(
-        { dir: lab.file(''), name: 'libvirt', namespace: lab.stage.lab.host(1).namespace }));
+        { dir: lab.file(''), name: 'libvirt', namespace: lab.stage.lab.host(1).namespace, usesOwnQemu: true }));
     } catch (error) {
       await lab.lower();
       throw error;

@@ -23,6 +23,8 @@ export interface QemuOrder {
   readonly tap: string;
   readonly diskPath: string | null;
   readonly incoming: boolean;
+  /** Default: TCG. */
+  readonly accelerator?: 'kvm';
   readonly controlSocket: string;
   readonly observerSocket: string;
 }
@@ -33,7 +35,8 @@ export function qemuOptions(order: QemuOrder): string[] {
   return [
     '-name', `${order.name},debug-threads=on`,
     '-nodefaults', '-no-user-config', '-display', 'none', '-vga', 'none',
-    '-accel', 'tcg,thread=multi', '-machine', benchMachineType, '-cpu', benchCpuModel,
+    '-accel', order.accelerator ?? 'tcg,thread=multi',
+    '-machine', benchMachineType, '-cpu', benchCpuModel,
     '-smp', String(guest.vcpuCount), '-m', `${guest.memoryBytes / 1_048_576}M`,
     '-kernel', image.kernel, '-initrd', image.initrd, '-append', guest.commandLine,
     '-serial', `file:${order.controlSocket}.console`,

@@ -21,7 +21,7 @@ import { createPeerCertificates, enableTls } from './qemu-tls.ts';
 import { openRelayedWay } from './relay.ts';
 import type { RelayedWay } from './relay.ts';
 
-export type PeerName = Exclude<EngineName, 'direct'>;
+export type PeerName = Exclude<EngineName, 'direct' | 'libvirt-tls'>;
 
 /** Far above any link here: no cap. Bytes per second. */
 const uncappedBytesPerSecond = 10 * 1024 ** 3;
@@ -30,7 +30,7 @@ export const multifdChannelCounts = [2, 4, 8] as const;
 /** The better of 2 and 4 on two cores when that was tried; 8 was not compared yet. */
 export const defaultMultifdChannelCount = 2;
 /** First port on the target's migration address; each engine has one of its own. */
-const firstPort = 4_500;
+export const firstPort = 4_500;
 
 interface PeerSettings {
   readonly capabilities: readonly string[];
@@ -108,6 +108,7 @@ export class QemuEngine implements BenchEngine {
   readonly name: PeerName;
   readonly mark: string;
   readonly #options: QemuEngineOptions;
+  readonly #tlsDirectory: string;
   #running: RunningQemu | null = null;
   #starts = 0;
 
@@ -115,11 +116,12 @@ export class QemuEngine implements BenchEngine {
     this.name = options.name;
     this.mark = String(options.index);
     this.#options = options;
+    this.#tlsDirectory = join(options.lab.directories.data, 'peer-tls');
   }
 
   async boot(): Promise<void> {
     await this.discard();
-    if (peerSettings[this.name].tls) await createPeerCertificates(this.#options.lab);
+    if (peerSettings[this.name].tls) await createPeerCertificates(this.#tlsDirectory);
     const disk = this.#diskPath();
     if (disk !== null) {
       writeFileSync(disk, '');
@@ -221,7 +223,7 @@ export class QemuEngine implements BenchEngine {
     const { source, target, way } = move;
     await this.#configure(source.control);
     await this.#configure(target.control);
-    if (peerSettings[this.name].tls) await enableTls(this.#options.lab, source, target);
+    if (peerSettings[this.name].tls) await enableTls(this.#tlsDirectory, source, target);
     const incoming = { arguments: { uri: way.targetUri } };
     await target.control.client.execute('migrate-incoming', incoming);
     const endMs = performance.now() + move.limitMs;

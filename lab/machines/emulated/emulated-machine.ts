@@ -32,12 +32,17 @@ const kernelOptions = 'console=hvc0 quiet panic=-1 mitigations=off nokaslr noran
   + 'cryptomgr.notests no_timer_check tsc=reliable swiotlb=noforce init_on_alloc=0 apparmor=0 '
   + 'audit=0 net.ifnames=0 ipv6.disable=1 kvm.halt_poll_ns=0';
 
+/** For a guest of such a machine. A serial console would double its exits, and each is emulated. */
+export const nestedKernelOptions = 'console=tty0 quiet panic=-1 mitigations=off cryptomgr.notests '
+  + 'nokaslr init_on_alloc=0 no_timer_check';
+
 /** udev doubles the cost of a boot. */
 export type BootKind = 'with-udev' | 'quick';
 const udevMasks = ['udevd.service', 'udevd-control.socket', 'udevd-kernel.socket',
   'udev-trigger.service'].map((unit) => `systemd.mask=systemd-${unit}`).join(' ');
 
-const quoted = (text: string): string => `'${text.replaceAll("'", "'\\''")}'`;
+/** As one word of a script. */
+export const quoted = (text: string): string => `'${text.replaceAll("'", "'\\''")}'`;
 
 export class EmulatedMachine {
   readonly name: EmulatedName;

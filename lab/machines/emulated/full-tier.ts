@@ -71,9 +71,9 @@ export class FullTier {
    * Runs `init` on h1, and boots and joins the others. Their runners accept fault points from their
    * next start on. Later boots leave out two services, each of which takes a minute to start.
    */
-  async formCluster(): Promise<void> {
+  async formCluster(joining = Object.values(this.hosts)): Promise<void> {
     const initiated = this.control.run(`${stretchControlTimers}\nnovacron init`);
-    await Promise.all([initiated, ...Object.values(this.hosts).map(async (host) => {
+    await Promise.all([initiated, ...joining.map(async (host) => {
       await Promise.all([host.boot(), initiated]);
       const { token } = await this.control.novacron<{ token: string }>('join-token');
       await host.run(`${stretchHostTimers}

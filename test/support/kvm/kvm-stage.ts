@@ -18,6 +18,7 @@ import { runCommand } from '../../../lab/command.ts';
 import { placeGuestImage } from '../../../lab/guest-image.ts';
 import type { GuestImage } from '../../../lab/guest-image.ts';
 import type { EmulatedName } from '../../../lab/machines/emulated/cpu-log.ts';
+import { nestedKernelOptions } from '../../../lab/machines/emulated/emulated-machine.ts';
 import { FullTier } from '../../../lab/machines/emulated/full-tier.ts';
 import { openForward } from '../../../lab/port-forward.ts';
 import { pollUntil, retryOnError } from '../../../lib/poll.ts';
@@ -40,9 +41,7 @@ const specOf = ({ kernel, initrd }: GuestImage): VmSpec => ({
   }],
   boot: {
     kind: 'kernel', kernel: join(images, basename(kernel)), initrd: join(images, basename(initrd)),
-    // A serial console would double the exits from the guest, and each is emulated.
-    commandLine: 'console=tty0 quiet panic=-1 mitigations=off cryptomgr.notests nokaslr '
-      + `init_on_alloc=0 no_timer_check novacron.ip=${address}/24 novacron.pattern=1M novacron.rate=40K`,
+    commandLine: `${nestedKernelOptions} novacron.ip=${address}/24 novacron.pattern=1M novacron.rate=40K`,
   },
 });
 
