@@ -51,6 +51,16 @@ describe.skipIf(!isRoot)('memory admission', () => {
     expect(await memoryCapacityBytes(config())).toBe(300 * mib);
   });
 
+  test('with huge pages, a guest and its journal count in whole huge pages', async () => {
+    execFileSync('mount', ['-o', 'remount,huge=always', memoryDir]);
+    const admission = new MemoryAdmission(config(), baselines);
+    expect(await start(admission, 'a', 129 * mib)).toBe('admitted');
+    expect((await admission.room()).tmpfsBytes).toBe(168 * mib);
+    writeFileSync(fileOf('a'), 'one page', { flag: 'r+' });
+    expect(await start(admission, 'b', 167 * mib)).toMatch(/170 MiB needed, 168 MiB/);
+    expect(await start(admission, 'b', 166 * mib)).toBe('admitted');
+  });
+
   test('a failed start gives its memory back', async () => {
     const admission = new MemoryAdmission(config(), baselines);
     await expect(admission.admit({ vm: vmName('a'), memoryBytes: 256 * mib, isArrival: false },

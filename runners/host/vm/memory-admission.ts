@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { CodedError } from '../../../contracts/failures.ts';
 import type { VmName } from '../../../contracts/identity.ts';
 import { vmmOverheadOf } from '../../../contracts/limits.ts';
-import { formatBytes, pageSizeBytes } from '../../../contracts/units.ts';
+import { formatBytes, mib, pageSizeBytes } from '../../../contracts/units.ts';
 import type { HostConfig } from '../../config.ts';
 import { ownerOfMemory } from '../../hypervisor/vmm-processes.ts';
 
@@ -17,6 +17,7 @@ import { ownerOfMemory } from '../../hypervisor/vmm-processes.ts';
 export interface MemoryRoom {
   readonly tmpfsBytes: number;
   readonly ramBytes: number;
+  readonly hasHugePages?: boolean;
 }
 
 /** The settings that admission depends on. */
@@ -30,13 +31,36 @@ interface MemoryFile {
 
 const sum = (numbers: readonly number[]): number => numbers.reduce((a, b) => a + b, 0);
 
+const hugePageBytes = 2 * mib;
+/** A post-copy journal with a digest for every page, and its header, take less than this. */
+const journalBytesPerPage = 17;
+
+/**
+ * What a guest can take of a tmpfs with huge pages. Its files grow 2 MiB at a time there, so a few
+ * scattered pages fill its post-copy journal.
+ */
+const bytesOnHugePages = (memoryBytes: number): number =>
+  sum([memoryBytes, memoryBytes / pageSizeBytes * journalBytesPerPage]
+    .map((bytes) => Math.ceil(bytes / hugePageBytes) * hugePageBytes));
+
+async function isOnHugePages(directory: string): Promise<boolean> {
+  const [{ dev }, mounts] =
+    await Promise.all([stat(directory), readFile('/proc/self/mountinfo', 'utf8')]);
+  // A tmpfs has the major number 0, and does not list huge=never.
+  const minor = (dev & 0xff) | (dev >>> 20 << 8);
+  const isAnonymous = (dev & 0xfff00) === 0;
+  return isAnonymous && new RegExp(`^\\d+ \\d+ 0:${minor} .*,huge=`, 'm').test(mounts);
+}
+
 async function memoryFiles(directory: string): Promise<readonly MemoryFile[]> {
   const names = (await readdir(directory)).filter((name) => name.endsWith('.ram'));
   return Promise.all(names.map(async (name) => {
-    const { size = 0, blocks = 0 } = await stat(join(directory, name)).catch(() => null) ?? {};
+    const { size = 0, blocks = 0, blksize = 0 } =
+      await stat(join(directory, name)).catch(() => null) ?? {};
     const usedBytes = blocks * 512;
     const vm = ownerOfMemory(name)?.vm ?? null;
-    return { vm, usedBytes, untouchedBytes: Math.max(0, size - usedBytes) };
+    const fullBytes = blksize === hugePageBytes ? bytesOnHugePages(size) : size;
+    return { vm, usedBytes, untouchedBytes: Math.max(0, fullBytes - usedBytes) };
   }));
 }
 
@@ -71,9 +95,10 @@ export function memoryShortage(memoryBytes: number, room: MemoryRoom, host: stri
   const text = (neededBytes: number, leftBytes: number): string =>
     `${formatBytes(neededBytes)} needed, ${formatBytes(Math.max(0, leftBytes))} not promised to `
     + `other VMs on ${host}`;
-  // Post-copy keeps a journal beside the memory file: less than a byte per page.
-  if (memoryBytes + memoryBytes / pageSizeBytes > room.tmpfsBytes) {
-    return `${text(memoryBytes, room.tmpfsBytes)} in the tmpfs of "memoryDir"; stop a VM there, `
+  // Post-copy keeps a journal beside the memory file, which starts at less than a byte per page.
+  const fileBytes = room.hasHugePages ? bytesOnHugePages(memoryBytes) : memoryBytes;
+  if (Math.max(fileBytes, memoryBytes + memoryBytes / pageSizeBytes) > room.tmpfsBytes) {
+    return `${text(fileBytes, room.tmpfsBytes)} in the tmpfs of "memoryDir"; stop a VM there, `
       + 'or enlarge the tmpfs (mount -o remount,size=...)';
   }
   const neededBytes = memoryBytes + vmmOverheadOf(memoryBytes);
@@ -106,14 +131,17 @@ export class MemoryAdmission {
     const files = await memoryFiles(memoryDir);
     const free = await freeNow(memoryDir);
     const kept = await this.#baselines.heldBytes();
+    const hasHugePages = await isOnHugePages(memoryDir);
     const changeBytes = kept.memory
-      - sum([...starting].map(([other, bytes]) => (other === vm ? 0 : bytes)))
+      - sum([...starting].filter(([other]) => other !== vm)
+        .map(([, bytes]) => (hasHugePages ? bytesOnHugePages(bytes) : bytes)))
       + sum(files.map((file) => {
         if (file.vm === null) return -file.untouchedBytes;
         if (file.vm === vm) return file.usedBytes;
         return starting.has(file.vm) ? 0 : -file.untouchedBytes;
       }));
     return {
+      hasHugePages,
       tmpfsBytes: free.tmpfsBytes + changeBytes,
       ramBytes: free.ramBytes + changeBytes + Math.floor(totalmem() * (memoryOvercommit - 1)),
     };
