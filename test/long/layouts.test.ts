@@ -3,7 +3,7 @@
  * compared, ten times, and then the guest goes on at a target. What preflight refuses is in
  * runners/hypervisor/inspection.test.ts.
  */
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync, readFileSync, statSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, describe, expect, test } from 'vitest';
 import { mib } from '../../contracts/units.ts';
@@ -80,8 +80,25 @@ describe.skipIf(lacking !== null)('layouts', () => {
     expect(await missedIn({ vcpuCount: 2, firmware: 'uefi' })).toEqual(none);
   });
 
-  // Aligned to 2 MiB the VMM maps huge pages as such, and one mark stands for 512 pages. Not
-  // aligned, as a runner starts it, its own faults make none: a file that a move filled has them.
+  test.runIf(isRoot)('huge mappings return after a cancelled migration, a pre-copy and a post-copy', async () => {
+    lab = new EngineLab({ huge: 'within_size' });
+    const layout: Layout = { vcpuCount: 1, align: '2M' };
+    const expectHuge = async (vmm: Vmm, when: string): Promise<void> => {
+      const share = (): number => mappedHugeBytes(vmm) / (statSync(vmm.memoryPath).blocks * 512);
+      await expect.poll(share, { timeout: 10_000 }).toBeGreaterThan(0.9);
+      console.log(`${when}: ${(share() * 100).toFixed(0)} % of the memory file in huge mappings`);
+    };
+    const source = await running(layout);
+    await expectHuge(source, 'at first');
+    expect(await missedBy(lab, source, layout)).toBe(0);
+    await expectHuge(source, 'cancelled');
+    const second = await goOn(source, layout);
+    await expectHuge(second, 'pre-copy');
+    await expectHuge(await goOn(second, layout, true), 'post-copy');
+  });
+
+  // Aligned to 2 MiB, as a runner starts it, the VMM maps huge pages as such. Not aligned, its own
+  // faults make none: a file that a move filled has them.
   test.runIf(isRoot).each([
     { huge: 'always', align: '2M' }, { huge: 'within_size' },
   ] as const)('transparent huge pages, tmpfs with huge=$huge, align=$align', async ({

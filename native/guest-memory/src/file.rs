@@ -1,20 +1,24 @@
 //! The guest memory file: reads without a mapping, writes and holes.
 
-use std::fs::{File, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
+use std::sync::OnceLock;
 
 use novacron_core::PAGE_BYTES;
 
-use crate::MemoryError;
+use crate::{MemoryError, is_zero_page};
+
+pub(crate) const HUGE_PAGE_BYTES: u64 = 2 << 20;
 
 /// A guest's memory file, opened for one side of a migration.
 #[derive(Debug)]
 pub struct MemoryFile {
     file: File,
     length: u64,
+    huge_pages: OnceLock<bool>,
 }
 
 impl MemoryFile {
@@ -37,7 +41,19 @@ impl MemoryFile {
                 "the memory file has {size} bytes, the VM {length}"
             )));
         }
-        Ok(Self { file, length })
+        Ok(Self { file, length, huge_pages: OnceLock::new() })
+    }
+
+    pub(crate) fn try_clone(&self) -> io::Result<Self> {
+        Ok(Self { file: self.file.try_clone()?, huge_pages: self.huge_pages.clone(), ..*self })
+    }
+
+    /// Whether its tmpfs allocates huge pages. One access to a hole then makes 2 MiB data.
+    pub fn has_huge_pages(&self) -> bool {
+        *self.huge_pages.get_or_init(|| {
+            self.file.metadata()
+                .is_ok_and(|meta| meta.blksize() == HUGE_PAGE_BYTES || is_huge_advise(meta.dev()))
+        })
     }
 
     /// Bytes of guest memory.
@@ -70,7 +86,21 @@ impl MemoryFile {
             .map_err(MemoryError::system("filling a hole of guest memory"))
     }
 
-    /// Punches a hole, even where a process has the range mapped; it then reads as zeros.
+    /// Makes pages read as zeros. Huge pages are overwritten, because a hole would split them.
+    pub fn zero(&self, offset: u64, length: u64) -> Result<(), MemoryError> {
+        if !self.has_huge_pages() {
+            return self.discard(offset, length);
+        }
+        let (mut at, end) = (offset, offset + length);
+        while let Some(data) = self.seek(at, libc::SEEK_DATA)?.filter(|data| *data < end) {
+            at = (data + 1).next_multiple_of(HUGE_PAGE_BYTES).min(end);
+            self.write(&vec![0; (at - data) as usize], data)?;
+        }
+        Ok(())
+    }
+
+    /// Punches a hole: the range is unmapped everywhere and reads as zeros. Part of a huge page
+    /// that the kernel cannot split stays allocated.
     pub fn discard(&self, offset: u64, length: u64) -> Result<(), MemoryError> {
         discard_range(&self.file, offset, length)
     }
@@ -92,8 +122,28 @@ impl MemoryFile {
         Ok(())
     }
 
-    /// Calls `each(offset, length)` for every hole inside a part, ascending.
-    pub fn holes_in(
+    /// Calls `each(offset, length)` for whatever `discard` may have left inside a part, ascending:
+    /// holes, or with huge pages all zero pages, for which it reads the part.
+    pub fn discarded_in(
+        &self,
+        offset: u64,
+        length: u64,
+        mut each: impl FnMut(u64, u64),
+    ) -> Result<(), MemoryError> {
+        if !self.has_huge_pages() {
+            return self.holes_in(offset, length, each);
+        }
+        let mut page = [0; PAGE_BYTES];
+        for at in (offset..offset + length).step_by(PAGE_BYTES) {
+            self.read(&mut page, at)?;
+            if is_zero_page(&page) {
+                each(at, PAGE_BYTES as u64);
+            }
+        }
+        Ok(())
+    }
+
+    fn holes_in(
         &self,
         offset: u64,
         length: u64,
@@ -138,6 +188,14 @@ impl AsFd for MemoryFile {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.file.as_fd()
     }
+}
+
+/// With `huge=advise` the block size stays small, although QEMU asks for huge pages and gets them.
+fn is_huge_advise(device: u64) -> bool {
+    let device = format!("{}:{}", libc::major(device), libc::minor(device));
+    let mounts = fs::read("/proc/thread-self/mountinfo").unwrap_or_default();
+    String::from_utf8_lossy(&mounts).lines()
+        .any(|line| line.split(' ').nth(2) == Some(&device) && line.contains(",huge=advise"))
 }
 
 /// Punches a hole; the file keeps its size.

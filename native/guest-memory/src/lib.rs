@@ -9,8 +9,10 @@
 //! out. `session` decides what to do with pages and faults. Requires Linux 6.7 on x86-64.
 
 mod chunk_buffer;
+mod discard_watch;
 mod error;
 mod file;
+mod huge_pages;
 mod inject;
 mod mapping;
 mod pagemap;
@@ -19,6 +21,7 @@ mod userfault;
 mod zero;
 
 pub use chunk_buffer::ChunkBuffer;
+pub use discard_watch::DiscardWatch;
 pub use error::MemoryError;
 pub use file::{MemoryFile, discard_range};
 pub use inject::{SyscallCall, run_in_process};

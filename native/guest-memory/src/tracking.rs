@@ -8,6 +8,9 @@
 //! Memory is armed in slices, and a slice without data is left alone. The guest cannot write to a
 //! hole without the file getting a page there, so each collection asks the file for such slices,
 //! arms them, and only then reports their data.
+//!
+//! With huge pages, the file would show 512 pages for one write. So empty slices are protected from
+//! the start too, and their marks are scanned once they hold data.
 
 use std::ops::Range;
 use std::path::Path;
@@ -136,6 +139,9 @@ impl DirtyTracker {
         let shared = Arc::new(Shared { pagemap, armed: armed.collect() });
         let threads_max = thread::available_parallelism().map_or(1, usize::from).min(THREADS_MAX);
         let tracker = Self { shared, file, userfault, threads_max, registered: true };
+        if tracker.file.has_huge_pages() {
+            tracker.slices().try_for_each(|slice| tracker.protect(slice))?;
+        }
         tracker.unarmed_with_data()?.into_iter().try_for_each(|slice| tracker.arm(slice))?;
         Ok(tracker)
     }
@@ -152,7 +158,8 @@ impl DirtyTracker {
         &mut self,
         each: impl FnMut(u64, u64) + Send,
     ) -> Result<ScanTotals, MemoryError> {
-        self.scan(Pass::Protect, &self.armed_slices(), &self.unarmed_with_data()?, each)
+        let (armed, fresh) = self.armed_and_fresh()?;
+        self.scan(Pass::Protect, &armed, &fresh, each)
     }
 
     /// Like `collect`, for a guest that is paused for good: it protects nothing. `WriteMarks` shows
@@ -161,14 +168,15 @@ impl DirtyTracker {
         &mut self,
         each: impl FnMut(u64, u64) + Send,
     ) -> Result<ScanTotals, MemoryError> {
-        let (armed, fresh) = (self.armed_slices(), self.unarmed_with_data()?);
+        let (armed, fresh) = self.armed_and_fresh()?;
         self.shared.armed.iter().for_each(|slice| slice.store(false, Ordering::SeqCst));
         self.scan(Pass::Look, &armed, &fresh, each)
     }
 
     /// Counts pages written since the last `collect` and leaves them written.
     pub fn peek(&mut self) -> Result<ScanTotals, MemoryError> {
-        self.scan(Pass::Look, &self.armed_slices(), &self.unarmed_with_data()?, |_, _| {})
+        let (armed, fresh) = self.armed_and_fresh()?;
+        self.scan(Pass::Look, &armed, &fresh, |_, _| {})
     }
 
     /// A view of the marks for another thread; it never changes one.
@@ -195,7 +203,7 @@ impl DirtyTracker {
         if !std::mem::take(&mut self.registered) {
             return Ok(());
         }
-        match self.userfault.unregister(&self.shared.pagemap.mapping) {
+        match self.userfault.release(&self.shared.pagemap.mapping, &self.file) {
             // ESRCH: the VMM is gone, and its tracking with it.
             Err(MemoryError::System { source, .. })
                 if matches!(source.raw_os_error(), Some(libc::ESRCH | libc::ENOMEM)) => Ok(()),
@@ -207,8 +215,13 @@ impl DirtyTracker {
         0..self.shared.armed.len() as u64
     }
 
-    fn armed_slices(&self) -> Vec<u64> {
-        self.slices().filter(|slice| self.shared.is_armed(*slice)).collect()
+    /// The slices that have marks, and those that got data while they were not protected.
+    fn armed_and_fresh(&self) -> Result<(Vec<u64>, Vec<u64>), MemoryError> {
+        let mut fresh = self.unarmed_with_data()?;
+        if self.file.has_huge_pages() {
+            fresh.drain(..).try_for_each(|slice| self.arm(slice))?;
+        }
+        Ok((self.slices().filter(|slice| self.shared.is_armed(*slice)).collect(), fresh))
     }
 
     fn unarmed_with_data(&self) -> Result<Vec<u64>, MemoryError> {
@@ -224,8 +237,16 @@ impl DirtyTracker {
         Ok(found)
     }
 
+    fn protect(&self, slice: u64) -> Result<(), MemoryError> {
+        self.shared.pagemap.mapping.spans(slice * SLICE_PAGES, SLICE_PAGES)
+            .try_for_each(|(_, address, length)| self.userfault.protect(address, length))
+    }
+
     fn arm(&self, slice: u64) -> Result<(), MemoryError> {
-        self.shared.pagemap.scan(Scan::Protect, (slice * SLICE_PAGES, SLICE_PAGES), |_, _| {})?;
+        // With huge pages it is protected already, and a second time would erase its marks.
+        if !self.file.has_huge_pages() {
+            self.protect(slice)?;
+        }
         self.shared.armed[slice as usize].store(true, Ordering::SeqCst);
         Ok(())
     }

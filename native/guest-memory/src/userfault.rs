@@ -12,13 +12,14 @@ use novacron_core::PAGE_BYTES;
 
 use crate::inject::{SyscallCall, run_in_process};
 use crate::mapping::{GuestMapping, SLICE_BYTES};
-use crate::MemoryError;
+use crate::{MemoryError, MemoryFile, huge_pages};
 
 const API: u64 = 0xAA;
 const IOCTL_API: u64 = 0xC018_AA3F;
 const IOCTL_REGISTER: u64 = 0xC020_AA00;
 const IOCTL_UNREGISTER: u64 = 0x8010_AA01;
 const IOCTL_WAKE: u64 = 0x8010_AA02;
+const IOCTL_WRITEPROTECT: u64 = 0xC018_AA06;
 const IOCTL_CONTINUE: u64 = 0xC020_AA07;
 const IOCTL_DEVICE_NEW: i64 = 0xAA00;
 
@@ -36,6 +37,7 @@ const FEATURES: u64 = FEATURE_MISSING_SHMEM
     | FEATURE_WP_UNPOPULATED
     | FEATURE_WP_ASYNC;
 
+const WRITEPROTECT_MODE_WP: u64 = 1;
 const CONTINUE_MODE_WP: u64 = 2;
 const MODE_MISSING: u64 = 1;
 const MODE_WP: u64 = 2;
@@ -97,6 +99,7 @@ pub enum Resolution {
 #[derive(Debug)]
 pub struct Userfault {
     descriptor: OwnedFd,
+    process: OwnedFd,
 }
 
 impl Userfault {
@@ -147,6 +150,26 @@ impl Userfault {
             let mut argument = [range.address, range.length, mode, 0];
             self.ioctl(IOCTL_REGISTER, &mut argument)
                 .map_err(MemoryError::system("registering guest memory with userfaultfd"))?;
+        }
+        Ok(())
+    }
+
+    /// Write-protects a range, holes included. Unlike `PAGEMAP_SCAN` it splits huge mappings, and
+    /// the kernel makes no new ones there while the registration lasts.
+    pub(crate) fn protect(&self, address: u64, length: u64) -> Result<(), MemoryError> {
+        let done = self.ioctl(IOCTL_WRITEPROTECT, &mut [address, length, WRITEPROTECT_MODE_WP]);
+        done.map_err(|source| match source.raw_os_error() {
+            Some(libc::ENOENT) => MemoryError::TrackingLost,
+            _ => MemoryError::System { what: "write-protecting guest memory", source },
+        })
+    }
+
+    /// Like `unregister`, for a guest that may run on: its huge mappings return in the background.
+    pub fn release(&self, mapping: &GuestMapping, file: &MemoryFile) -> Result<(), MemoryError> {
+        self.unregister(mapping)?;
+        if file.has_huge_pages() {
+            // Without them the guest is only slower.
+            let _ = huge_pages::restore(&self.process, mapping, file);
         }
         Ok(())
     }
@@ -287,7 +310,7 @@ fn steal(pid: i32, number: i32) -> Result<Userfault, MemoryError> {
         return Err(MemoryError::last("copying the userfaultfd of the VMM"));
     }
     // SAFETY: the descriptor was made just now and belongs to nobody else.
-    let userfault = Userfault { descriptor: unsafe { OwnedFd::from_raw_fd(copy as i32) } };
+    let userfault = Userfault { descriptor: unsafe { OwnedFd::from_raw_fd(copy as i32) }, process };
     if features_of(pid, number).is_none_or(|features| features & FEATURE_INITIALIZED == 0) {
         userfault.ioctl(IOCTL_API, &mut [API, FEATURES, 0]).map_err(|error| {
             MemoryError::Unsupported(format!("userfaultfd without the needed features: {error}"))

@@ -4,12 +4,16 @@
 //! It is forked without exec, and the child uses nothing but system calls and its own mapping, so
 //! that it may be forked from a test runner with many threads.
 
+mod huge_pages;
+
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Write};
 use std::os::fd::{AsRawFd, FromRawFd};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
+
+pub use huge_pages::{HUGE_PAGE, PrivateTmpfs};
 
 /// A real-time signal: those queue, so that each one that is sent must arrive.
 pub const STORM_SIGNAL: i32 = 40;
@@ -35,6 +39,7 @@ const STORM_RESULT: u64 = 7;
 const ZERO: u64 = 8;
 const READ_DISK: u64 = 9;
 const TOUCH: u64 = 10;
+const COLLAPSE: u64 = 11;
 /// Words of a page that `touch_pages` leaves alone after each that it writes.
 const UNTOUCHED: usize = 63;
 
@@ -60,6 +65,15 @@ impl GuestProcess {
     /// # Panics
     /// When the system refuses.
     pub fn start_with_disk(path: &Path, bytes: u64, disk: Option<&File>) -> Self {
+        Self::fork(path, (bytes, 0), disk)
+    }
+
+    /// As `start`, at an address where no huge page can be mapped.
+    pub fn start_unaligned(path: &Path, bytes: u64) -> Self {
+        Self::fork(path, (bytes, PAGE), None)
+    }
+
+    fn fork(path: &Path, (bytes, shift): (u64, u64), disk: Option<&File>) -> Self {
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(true).open(path);
         let file = file.expect("a memory file");
         file.set_len(bytes).expect("room for the memory file");
@@ -73,7 +87,7 @@ impl GuestProcess {
             unsafe {
                 let disk = disk.map_or(-1, AsRawFd::as_raw_fd);
                 let ends = [command_reader.as_raw_fd(), reply_writer.as_raw_fd()];
-                child(file.as_raw_fd(), bytes, ends, disk)
+                child(map(file.as_raw_fd(), bytes, shift), ends, disk)
             }
         }
         let channel = Mutex::new((command_writer, reply_reader));
@@ -211,24 +225,37 @@ struct Running {
     written: u64,
 }
 
+/// Maps the file as QEMU does, `shift` bytes past the start of a huge page. Exits on failure.
+fn map(file: i32, bytes: u64, shift: u64) -> *mut u64 {
+    let (length, room) = (bytes as usize, (bytes + shift + HUGE_PAGE) as usize);
+    // SAFETY: the fixed mapping lies inside the range that is reserved for it.
+    unsafe {
+        let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
+        let reserved = libc::mmap(std::ptr::null_mut(), room, libc::PROT_NONE, flags, -1, 0);
+        if reserved == libc::MAP_FAILED {
+            libc::_exit(1);
+        }
+        let at = reserved.map_addr(|at| at.next_multiple_of(HUGE_PAGE as usize) + shift as usize);
+        let protection = libc::PROT_READ | libc::PROT_WRITE;
+        if libc::mmap(at, length, protection, libc::MAP_SHARED | libc::MAP_FIXED, file, 0) != at {
+            libc::_exit(1);
+        }
+        libc::madvise(at, length, libc::MADV_HUGEPAGE);
+        at.cast()
+    }
+}
+
 /// The child's life: commands in, replies out.
-unsafe fn child(file: i32, bytes: u64, [commands, replies]: [i32; 2], disk: i32) -> ! {
+unsafe fn child(memory: *mut u64, [commands, replies]: [i32; 2], disk: i32) -> ! {
     // SAFETY: only system calls and the child's own mapping.
     unsafe {
         libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL);
         // Without exec nothing closes by itself, and a userfaultfd of another guest that the test
         // holds would look like this one's.
-        let kept = [file, commands, replies, disk];
+        let kept = [commands, replies, disk];
         for descriptor in (3..DESCRIPTORS_MAX).filter(|fd| !kept.contains(fd)) {
             libc::close(descriptor);
         }
-        let protection = libc::PROT_READ | libc::PROT_WRITE;
-        let memory =
-            libc::mmap(std::ptr::null_mut(), bytes as usize, protection, libc::MAP_SHARED, file, 0);
-        if memory == libc::MAP_FAILED {
-            libc::_exit(1);
-        }
-        let memory = memory.cast::<u64>();
         let mut running: Option<Running> = None;
         let mut failed_polls = 0_u64;
         loop {
@@ -294,6 +321,10 @@ unsafe fn obey(
                 *running = Some(Running {
                     disk, first: a, count: b, pause_micros: 0, random: 0, written: 0,
                 });
+            }
+            COLLAPSE => {
+                let at = memory.byte_add((a * HUGE_PAGE) as usize);
+                libc::madvise(at.cast(), HUGE_PAGE as usize, libc::MADV_COLLAPSE);
             }
             STOP => return running.take().map_or(0, |run| run.written),
             OPEN_DEVICE => {

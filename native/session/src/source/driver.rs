@@ -9,7 +9,7 @@ use novacron_core::convergence::{self, Decision, Situation, Trend};
 use novacron_core::digest::MissingHasher;
 use novacron_core::pages::PageSet;
 use novacron_delta::Encoder;
-use novacron_guest_memory::{DirtyTracker, ScanTotals};
+use novacron_guest_memory::{DirtyTracker, DiscardWatch, ScanTotals};
 
 use crate::completion::lock;
 use crate::failure::Failure;
@@ -56,6 +56,8 @@ pub(crate) fn run(shared: &Arc<Shared>) {
 struct Driver<'a> {
     shared: &'a Arc<Shared>,
     tracker: DirtyTracker,
+    /// For a guest with a balloon on huge pages.
+    discards: Option<DiscardWatch>,
     began: Instant,
     collected_at: Instant,
     scans: ScanCost,
@@ -72,6 +74,8 @@ struct Ended;
 impl<'a> Driver<'a> {
     fn start(shared: &'a Arc<Shared>) -> Result<Self, Failure> {
         let options = &shared.options;
+        let discards = (options.balloon && shared.memory.has_huge_pages())
+            .then(|| DiscardWatch::start(&options.memory_path));
         let tracker =
             DirtyTracker::start(options.vmm_pid, &options.memory_path, options.memory_bytes)?;
         for _ in 0..shared.lane_count {
@@ -93,6 +97,7 @@ impl<'a> Driver<'a> {
         Ok(Self {
             shared,
             tracker,
+            discards,
             began: now,
             collected_at: now,
             scans: ScanCost::default(),
@@ -401,13 +406,30 @@ impl<'a> Driver<'a> {
     }
 
     /// Pages that the target holds data for and that have become holes without a trace: the
-    /// kernel does not report a clean page that a balloon punched out. A punched page is mapped
-    /// nowhere, so only held pages that the VMM has not mapped are looked up in the file.
+    /// kernel does not report a clean page that a balloon punched out.
     fn find_new_holes(&mut self) -> Result<(), Failure> {
-        let shared = self.shared;
-        if !shared.options.balloon {
-            return Ok(());
+        let (shared, page) = (self.shared, PAGE_BYTES as u64);
+        let mut suspects = Vec::new();
+        match &self.discards {
+            // In a huge page only its zeros show a discarded page, so all must be read.
+            Some(watch) if watch.may_have_discarded() => {
+                let pages = shared.memory.length() / page;
+                for_each_held(shared, 0, pages, |first, count| suspects.push((first, count)));
+            }
+            None if shared.options.balloon => suspects = self.held_and_unmapped()?,
+            _ => {}
         }
+        for (first, count) in suspects {
+            shared.memory.discarded_in(first * page, count * page, |offset, length| {
+                shared.dirty.insert_run(offset / page, length / page);
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Runs of held pages that may be holes, because a punched page is mapped nowhere.
+    fn held_and_unmapped(&self) -> Result<Vec<(u64, u64)>, Failure> {
+        let shared = self.shared;
         let mut suspects: Vec<(u64, u64)> = Vec::new();
         let mut chunk = 0;
         while chunk < shared.held.chunks() {
@@ -429,13 +451,7 @@ impl<'a> Driver<'a> {
                 for_each_held(shared, first, first + count, &mut suspect);
             })?;
         }
-        for (first, count) in suspects {
-            let page = PAGE_BYTES as u64;
-            shared.memory.holes_in(first * page, count * page, |offset, length| {
-                shared.dirty.insert_run(offset / page, length / page);
-            })?;
-        }
-        Ok(())
+        Ok(suspects)
     }
 }
 

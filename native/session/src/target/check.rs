@@ -187,9 +187,9 @@ fn compare_own(shared: &Shared) -> Result<Option<Own>, Failure> {
 
 /// A balloon gives a clean page back to the host without a trace.
 fn was_taken_away(shared: &Shared, page: u64) -> bool {
-    let (mut hole, size) = (false, PAGE_BYTES as u64);
-    let looked = shared.memory.holes_in(page * size, size, |_, _| hole = true);
-    shared.options.balloon && looked.is_ok() && hole
+    let (mut discarded, size) = (false, PAGE_BYTES as u64);
+    let looked = shared.memory.discarded_in(page * size, size, |_, _| discarded = true);
+    shared.options.balloon && looked.is_ok() && discarded
 }
 
 fn compare(

@@ -5,6 +5,9 @@
 //! start are present but not mapped, because the kernel maps none while faults are registered. They
 //! are mapped on their first fault or by `premap`. Faults stay registered while verification tracks
 //! writes, even when no page is missing, because the kernel cannot end one without the other.
+//!
+//! The file never decides whether a page is present. It holds stale pages, and with huge pages the
+//! zeros around each page that arrives; an access to either is a minor fault, which waits too.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -384,7 +387,7 @@ pub(crate) fn install(
     }
     for (first, count) in new_zero.runs() {
         let offset = (chunk * CHUNK_BYTES + first * PAGE_BYTES) as u64;
-        shared.memory.discard(offset, (count * PAGE_BYTES) as u64)?;
+        shared.memory.zero(offset, (count * PAGE_BYTES) as u64)?;
     }
     active.journal.note_arrived(chunk, &new, &contributions)?;
     {
@@ -432,7 +435,7 @@ fn map_run(shared: &Shared, active: &Active, first: u64, count: u64) -> Result<(
 /// marks of writes, which would go with them: it ends both then.
 fn become_whole(shared: &Arc<Shared>, active: &Active) -> Result<(), Failure> {
     if !shared.check.is_armed() {
-        active.userfault.unregister(&active.mapping)?;
+        active.userfault.release(&active.mapping, &shared.memory)?;
     }
     let digest = shared.final_sum().wrapping_add(*lock(&shared.faults.late_sum));
     shared.whole.give(Ok(digest));

@@ -191,7 +191,7 @@ impl Taker<'_> {
     /// An offer that is repeated may have been answered otherwise before.
     fn clear(&self, page: u64) -> Result<(), Failure> {
         if self.shared.contribution(page) != 0 {
-            self.shared.memory.discard(page * PAGE_BYTES as u64, PAGE_BYTES as u64)?;
+            self.shared.memory.zero(page * PAGE_BYTES as u64, PAGE_BYTES as u64)?;
             self.shared.set_contribution(page, 0);
         }
         Ok(())

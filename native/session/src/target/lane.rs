@@ -242,7 +242,7 @@ impl Receiver<'_> {
             let held = (first..first + count).any(is_held);
             if held {
                 let offset = base + (first * PAGE_BYTES) as u64;
-                self.shared.memory.discard(offset, (count * PAGE_BYTES) as u64)?;
+                self.shared.memory.zero(offset, (count * PAGE_BYTES) as u64)?;
             }
         }
         zero.iter().for_each(|page| state.table.replace(self.index_of(chunk, page), 0));
