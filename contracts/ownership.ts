@@ -378,7 +378,7 @@ export interface Ledger {
   readReports<Kind extends keyof Reports>(
     kind: Kind, vms?: readonly string[],
   ): Promise<readonly Reports[Kind][] | null>;
-  /** Follows the entry of a VM: first the present one, then each change, until aborted. */
+  /** Follows the entry of a VM until aborted. It may skip a change, but never the latest. */
   watchVm(vm: VmName, signal: StopSignal): AsyncIterable<VmEntry | null>;
   close(): Promise<void>;
 }

@@ -1,10 +1,11 @@
 import { EventEmitter } from 'node:events';
 import type { TLSSocket } from 'node:tls';
 import { pino } from 'pino';
-import { expect, it } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import { encodeFrame, FrameDecoder } from '../../lib/rpc/frames.ts';
 import type { RevocationList } from '../../lib/pki/revocation.ts';
-import type { LedgerCore } from './core.ts';
+import type { VmEntry } from '../../contracts/ownership.ts';
+import type { LedgerCore, VmListener } from './core.ts';
 import { LedgerPeer } from './peer.ts';
 
 const mib = 1024 * 1024;
@@ -61,4 +62,40 @@ it('makes a backup as fast as it is read, and one at a time', async () => {
     expect(socket.writableLength).toBeLessThan(2 * mib);
   }
   expect(isWhole()).toBe(true);
+});
+
+it("sends a host a switchover's latest entry late, and every other at once", async () => {
+  vi.useFakeTimers({ toFake: ['setTimeout'] });
+  onTestFinished(() => void vi.useRealTimers());
+  const socket = new LazySocket();
+  let entry = { vm: 'web', phase: 'preparing', owner: 'h1', quiesced: null, cause: 'prepare',
+    spec: { boot: {}, disks: [] } } as unknown as VmEntry;
+  let listener: VmListener;
+  const core = {
+    confirm: async () => {}, readVm: () => entry,
+    state: { vm: () => null, history: { isHeld: () => false } },
+    onVmChange: (_vm: string, given: VmListener) => { listener = given; },
+  };
+  new LedgerPeer({
+    socket: socket as unknown as TLSSocket, logger: pino({ level: 'silent' }),
+    core: core as unknown as LedgerCore, permits: { permitOf: () => null },
+    restore: { restorer: { attach: () => {}, trusts: () => true } } as never,
+    identity: { role: 'host', name: 'h1' }, revoked: {} as RevocationList,
+  }).serve();
+  socket.emit('data', encodeFrame({ version: 1, id: 1, op: 'watch-vm', vm: 'web' }));
+  await new Promise(setImmediate);
+  const change = (cause: string, fields = {}) => listener(entry = { ...entry, ...fields, cause });
+  const sent = () => socket.messages.splice(0).map(({ items }) => (items as VmEntry[])[0]?.cause);
+  change('quiesced', { quiesced: {} });
+  change('commit', { phase: 'unsettled', owner: 'h2', previous: 'h1' });
+  expect(sent()).toEqual(['prepare']);
+  vi.runAllTimers();
+  expect(sent()).toEqual(['commit']);
+  change('started');
+  change('settle', { phase: 'owned' });
+  change('arrival', { phase: 'unsettled', previous: null });
+  change('witnessed', { phase: 'preparing', protection: { fencing: 'witness' } });
+  expect(sent()).toEqual(['settle', 'arrival', 'witnessed']);
+  vi.runAllTimers();
+  expect(sent()).toEqual([]);
 });

@@ -61,6 +61,19 @@ interface Watch {
   due: boolean;
 }
 
+/**
+ * A host learns of its switchover from its own proposals. Its watch gets only the latest of these
+ * entries, after this delay, because each would hold up the ledger and both hosts in the downtime.
+ */
+const switchoverDelayMs = 100;
+
+/** A target needs its watch at once for an arrival from another site, and for a witness lease. */
+const mayDelay = (entry: VmEntry | null): boolean =>
+  entry !== null && entry.quiesced !== null && !entry.offline && entry.far === undefined
+  && entry.protection?.fencing !== 'witness'
+  && (entry.phase === 'preparing' ? entry.owner !== null
+    : entry.phase === 'unsettled' && entry.previous !== null);
+
 export interface LedgerPeerOptions {
   readonly socket: TLSSocket;
   readonly core: LedgerCore;
@@ -322,8 +335,10 @@ export class LedgerPeer {
       if (this.watches.get(id) !== watch) return;
       this.push(id, this.core.readVm(vm));
       watch.stop = this.core.onVmChange(vm, (entry) => {
-        if (this.responder.isCongested) watch.due = true;
-        else this.push(id, entry);
+        const isDelayed = this.session !== null && mayDelay(entry);
+        if (isDelayed && !watch.due) setTimeout(() => this.catchUp(), switchoverDelayMs).unref();
+        watch.due = isDelayed || this.responder.isCongested;
+        if (!watch.due) this.push(id, entry);
       });
     }).catch((error: unknown) => {
       this.watches.delete(id);
