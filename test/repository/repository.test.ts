@@ -5,11 +5,13 @@ import {
 } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { getPriority, setPriority } from 'node:os';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { currentBranch } from '../../contracts/recovery/repository.ts';
 import { runCommand } from '../../lab/command.ts';
 import { pollUntil } from '../../lib/poll.ts';
+import { ReplicaProcess } from '../../lib/repository/replica-process.ts';
 import { Repository } from '../../lib/repository/repository.ts';
 import {
   accepted, commitWrite, described, directoryRepository, main, mib, noise,
@@ -274,4 +276,17 @@ describe('a point', () => {
     const isGone = () => statSync(`/proc/${pid}`, { throwIfNoEntry: false }) === undefined;
     expect(await pollUntil(isGone, { timeoutMs: 15_000 })).toBe(true);
   });
+});
+
+const isRoot = process.getuid?.() === 0;
+if (!isRoot) console.warn('the priority of novacron-replica is skipped: root missing');
+
+it.skipIf(!isRoot)("does not keep a runner's raised CPU priority", async () => {
+  const { access } = await directoryRepository();
+  const own = getPriority();
+  setPriority(-10);
+  const replica = new ReplicaProcess(access);
+  setPriority(own);
+  onTestFinished(() => replica.close());
+  await expect.poll(() => getPriority(replica.pid), { timeout: 20_000 }).toBe(0);
 });

@@ -45,6 +45,9 @@ const FRAME_BYTES_MAX: usize = 64 << 20;
 
 fn answer(access: &Access, request: &Value, mut data: Vec<u8>) -> io::Result<()> {
     let op = request["op"].as_str().unwrap_or_default();
+    if matches!(op, "open-writer" | "capture" | "commit") {
+        threads::run_as_batch();
+    }
     let reply = match handle(access, op, &request["input"], &mut data) {
         Ok(result) => json!({ "id": request["id"], "result": result }),
         Err(mut error) => {
@@ -83,6 +86,7 @@ fn main() -> io::Result<()> {
         let _ = writeln!(io::stderr(), "{panic}");
         std::process::exit(70);
     }));
+    threads::drop_raised_priority();
     let access: &Access = Box::leak(Box::new(receive()?.0));
     loop {
         match receive() {

@@ -1,4 +1,4 @@
-//! Concurrency for blocking code: parallel requests and locks.
+//! Concurrency for blocking code: parallel requests, locks and CPU priority.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -12,6 +12,25 @@ pub(crate) const REQUESTS: usize = 64;
 /// A panic ends the process, so no lock stays poisoned.
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Drops the raised priority of the runner that started this process, which is meant for lease
+/// renewals and switchovers. Threads that start later inherit the result.
+pub(crate) fn drop_raised_priority() {
+    // SAFETY: neither call takes a pointer; 0 is the calling thread.
+    unsafe {
+        if libc::getpriority(libc::PRIO_PROCESS, 0) < 0 {
+            libc::setpriority(libc::PRIO_PROCESS, 0, 0);
+        }
+    }
+}
+
+/// Keeps this thread and those that it starts from preempting a vCPU whenever they wake up. Their
+/// share of the CPU stays the same.
+pub(crate) fn run_as_batch() {
+    let priority = libc::sched_param { sched_priority: 0 };
+    // SAFETY: `priority` lives across the call. A refusal only costs latency.
+    unsafe { libc::sched_setscheduler(0, libc::SCHED_BATCH, &raw const priority) };
 }
 
 /// Maps `items` in order on up to `width` threads, and starts no further item after an error.
