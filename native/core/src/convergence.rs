@@ -236,9 +236,12 @@ pub fn decide(situation: &Situation) -> Decision {
 /// up the budget, it stops once the pass is small beside the path's own delay.
 fn ends_early(situation: &Situation, rate: f64, pass_ms: f64) -> bool {
     let Situation { downtime_budget_ms, fixed_downtime_ms, path_ms, .. } = *situation;
-    let spare_ms = downtime_budget_ms - fixed_downtime_ms - path_ms - RESERVE_MS;
-    (path_ms >= LONG_PATH_MS || rate < SLOW_PATH_BYTES_PER_SECOND)
-        && pass_ms <= spare_ms.max(path_ms / 2.0)
+    let room_ms = downtime_budget_ms - fixed_downtime_ms - path_ms;
+    let pass_ms_max = if room_ms < RESERVE_MS / 2.0 { path_ms / 2.0 } else { room_ms - RESERVE_MS };
+    // The first round's rate is that of idle memory, which often compresses far better.
+    situation.rounds_sent > 1
+        && (path_ms >= LONG_PATH_MS || rate < SLOW_PATH_BYTES_PER_SECOND)
+        && pass_ms <= pass_ms_max
 }
 
 fn at_deadline(situation: &Situation) -> Decision {
@@ -372,7 +375,8 @@ mod tests {
             (20e6, 0.2, 100.0, 3, Reason::MetBudget),
             (1e9, 50.0, 300.0, 1, Reason::MetBudget),
             (1e9, 70.0, 300.0, 2, Reason::MetBudget),
-            (20e6, 70.0, 100.0, 4, Reason::MetBudget),
+            (20e6, 60.0, 100.0, 6, Reason::MetAim),
+            (20e6, 80.0, 100.0, 4, Reason::MetBudget),
             (20e6, 600.0, 100.0, 2, Reason::MetBudget),
         ] {
             let base =
@@ -380,6 +384,13 @@ mod tests {
             let (last, decision, _) = play(&passes_ms.map(|ms| ms * rate / 1e9), &base);
             assert_eq!((last, decision), (round, Decision::SwitchOver { reason }), "{base:?}");
         }
+    }
+
+    #[test]
+    fn the_rate_of_the_first_round_ends_nothing_early() {
+        let slow = Situation { send_bytes_per_second: Some(30e6), ..CALM };
+        let after = |rounds_sent| decide(&Situation { rounds_sent, ..slow }).reason();
+        assert_eq!([after(1), after(2)], [Reason::Shrinking, Reason::MetBudget]);
     }
 
     #[test]
