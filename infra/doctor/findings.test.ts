@@ -87,6 +87,7 @@ it.each([
   [{ memoryOvercommit: 1.5 }, {}, /^limited.*needs swap/],
   [{ kernelRelease: '6.14.0' }, {}, /^limited.*only on Linux/],
   [{}, { hasHugePages: false, hasNoSwap: false }, /^limited.*turn them on/],
+  [{}, { isDenied: true }, /^limited.*shmem_enabled/],
 ])('huge pages on a host with %o and a tmpfs with %o', (host, tmpfs, expected) => {
   const finding = findingsOf({ ...good, ...host, guestMemory: { ...good.guestMemory!, ...tmpfs } })
     .find(({ subject }) => subject === 'huge pages');

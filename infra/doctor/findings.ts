@@ -28,6 +28,8 @@ export interface Observations {
   readonly guestMemory: {
     readonly path: string; readonly isTmpfs: boolean; readonly sizeBytes: number;
     readonly hasHugePages: boolean; readonly hasNoSwap: boolean;
+    /** The kernel's switch that overrides every mount. */
+    readonly isDenied?: boolean;
   } | null;
   readonly hasSwap: boolean;
   readonly memoryOvercommit: number;
@@ -205,6 +207,10 @@ function hugePagesFinding(seen: Observations): Finding {
   }
   if (!suitsHugePages(seen.kernelRelease)) {
     return limited('Use them only on Linux 6.12, or 6.18 or newer.');
+  }
+  if (seen.guestMemory?.isDenied === true) {
+    return limited('The kernel gives none while /sys/kernel/mm/transparent_hugepage/shmem_enabled '
+      + 'is "deny". Write "never" there, which leaves the choice to each mount.');
   }
   return hasHugePages ? { subject, state: 'good', found, follows: 'Guests get pages of 2 MiB.' }
     : limited('`init` and `join` turn them on for a new host; for others see '

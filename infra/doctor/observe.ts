@@ -4,6 +4,7 @@ import {
   closeSync, existsSync, fdatasyncSync, mkdtempSync, openSync, readFileSync, readdirSync, rmSync,
   statfsSync, statSync, writeSync,
 } from 'node:fs';
+import { readFile } from 'node:fs/promises';
 import { freemem, release, totalmem } from 'node:os';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
@@ -29,8 +30,12 @@ async function observeGuestMemory(memoryDir: string): Promise<Observations['gues
     existsSync(path) && statSync(path).dev !== statSync(dirname(path)).dev;
   while (path !== dirname(path) && !isMountPoint()) path = dirname(path);
   const { type, blocks, bsize } = statfsSync(path);
+  const policy = await readFile('/sys/kernel/mm/transparent_hugepage/shmem_enabled', 'utf8')
+    .catch(() => '');
   return {
-    path, isTmpfs: type === tmpfsType, sizeBytes: blocks * bsize, ...await tmpfsOptionsOf(path) };
+    path, isTmpfs: type === tmpfsType, sizeBytes: blocks * bsize, ...await tmpfsOptionsOf(path),
+    isDenied: policy.includes('[deny]'),
+  };
 }
 
 async function outputOf(command: string, args: readonly string[]): Promise<string | null> {

@@ -7,6 +7,9 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { scriptPath, version } from '../../../lib/installation.ts';
 import { RunnerUpdate } from './runner-builds.ts';
 
+const tmpfsOptionsOf = vi.hoisted(() => vi.fn());
+vi.mock('../../../lib/memory-mount.ts', () => ({ tmpfsOptionsOf }));
+
 let directory: string;
 beforeEach(() => { directory = mkdtempSync(join(tmpdir(), 'novacron-builds-')); });
 afterEach(() => {
@@ -15,7 +18,7 @@ afterEach(() => {
 });
 
 const configOf = (profile: 'lab' | 'production' = 'lab') =>
-  ({ stateDir: directory, profile, builds: { directory, trialMs: 1_000 } });
+  ({ stateDir: directory, memoryDir: directory, profile, builds: { directory, trialMs: 1_000 } });
 
 function install(name: string, code: string): void {
   const home = join(directory, `novacron-${name}`);
@@ -57,4 +60,14 @@ it('refuses a version that is not installed, and a runner that nothing would res
   const update = new RunnerUpdate(configOf('production'), () => undefined);
   await expect(update.prepare('9.0.1')).rejects.toThrow('9.0.1 is not installed');
   await expect(update.prepare('9.0.0')).rejects.toThrow('nothing would restart it');
+});
+
+it('goes back to 0.2.0 only on small pages', async () => {
+  install('0.2.0', '');
+  const update = new RunnerUpdate(configOf(), () => undefined);
+  tmpfsOptionsOf.mockResolvedValue({ hasHugePages: true });
+  await expect(update.prepare('0.2.0')).rejects.toThrow('cannot migrate guests on the huge pages');
+  await expect(update.follow('0.2.0')).rejects.toThrow('huge pages');
+  tmpfsOptionsOf.mockResolvedValue({ hasHugePages: false });
+  expect(await update.prepare('0.2.0')).toBe(version);
 });

@@ -10,11 +10,12 @@ import type { Logger } from 'pino';
 import { z } from 'zod';
 import { CodedError } from '../../../contracts/failures.ts';
 import { scriptPath, version as running } from '../../../lib/installation.ts';
+import { tmpfsOptionsOf } from '../../../lib/memory-mount.ts';
 import { commandOf, homeOf } from '../../../lib/releases.ts';
 import type { HostConfig } from '../../config.ts';
 import { readChecked, writeDurably } from '../../hypervisor/durable-file.ts';
 
-type BuildsConfig = Pick<HostConfig, 'stateDir' | 'builds' | 'profile'>;
+type BuildsConfig = Pick<HostConfig, 'stateDir' | 'builds' | 'profile' | 'memoryDir'>;
 
 /** Tells the chosen build the launcher's version. */
 const launcherVariable = 'NOVACRON_LAUNCHER';
@@ -76,7 +77,7 @@ export class RunnerUpdate {
   /** Allows another trial of a version, and returns the running one. Failure: rollout/refused. */
   prepare(setting: string): Promise<string> {
     return this.#inTurn(async (slots) => {
-      const obstacle = this.#obstacle(setting === 'default' ? launcher : setting);
+      const obstacle = await this.#obstacle(setting === 'default' ? launcher : setting);
       if (obstacle !== null) throw new CodedError('rollout/refused', obstacle);
       await writeSlots(this.#config.stateDir, { ...slots, failed: null });
       return running;
@@ -96,7 +97,7 @@ export class RunnerUpdate {
       }
       const obstacle = slots.failed === version
         ? `${version} did not come up, so ${running} runs again; see the runner's log`
-        : this.#obstacle(version);
+        : await this.#obstacle(version);
       if (obstacle !== null) throw new CodedError('rollout/host', obstacle);
       await writeSlots(stateDir,
         { chosen: running, trial: { version, hasStarted: false }, failed: null });
@@ -105,10 +106,15 @@ export class RunnerUpdate {
     });
   }
 
-  #obstacle(version: string): string | null {
+  async #obstacle(version: string): Promise<string | null> {
     if (version === running) return null;
     if (version !== launcher && runnerOf(this.#config, version) === null) {
       return `${version} is not installed in ${homeOf(version, this.#config.builds.directory)}`;
+    }
+    const { memoryDir } = this.#config;
+    if (/^0\.[12]\./.test(version) && (await tmpfsOptionsOf(memoryDir)).hasHugePages) {
+      return `${version} cannot migrate guests on the huge pages of ${memoryDir}; turn them off `
+        + 'first, as docs/operations/upgrade.md says under "Go back"';
     }
     // systemd sets this variable for its services.
     const isSupervised = 'INVOCATION_ID' in process.env || this.#config.profile === 'lab';
