@@ -172,6 +172,27 @@ const bundleSteps = [
   },
 ];
 
+const buildGuest = (...args) => async ({ log, onLine, env }) => {
+  const script = join(root, 'lab/guest/build.mjs');
+  await runProgram(process.execPath, [script, ...args], { cwd: root, env, log, onLine });
+  return 'done';
+};
+
+/** The download does not wait for the compiler. */
+const guestSteps = [
+  {
+    name: 'guest packages', after: ['system packages'], inputs: { paths: ['lab/guest'], words: [] },
+    outputs: [join(cache, 'guest-packages')], run: buildGuest('--packages'),
+  },
+  {
+    name: 'guest image', after: ['system packages', 'guest packages', 'native addon'],
+    inputs: {
+      paths: ['lab/guest', 'native/witness', 'native/Cargo.toml', 'package.json'], words: [],
+    },
+    outputs: [join(cache, 'guest/guest.json')], run: buildGuest(),
+  },
+];
+
 /** Whether a purpose needs QEMU of Debian 13 beside the machine's own. */
 const needsSecondQemu = (purpose) => ['test', 'long', 'bench', 'ready'].includes(purpose);
 
@@ -314,19 +335,7 @@ const allSteps = (purpose) => [
     outputs: ['native/generated/novacron.linux-x64-gnu.node'], run: runScript('native/build.mjs'),
   },
   ...functionSteps(purpose),
-  {
-    name: 'guest image', after: ['system packages', 'native addon'],
-    inputs: {
-      paths: ['lab/guest', 'native/witness', 'native/Cargo.toml', 'package.json'], words: [],
-    },
-    outputs: [join(cache, 'guest/guest.json')],
-    run: async ({ log, onLine, env }) => {
-      await runProgram(process.execPath, [join(root, 'lab/guest/build.mjs')], {
-        cwd: root, env, log, onLine,
-      });
-      return 'done';
-    },
-  },
+  ...guestSteps,
   ...(needsSecondQemu(purpose) ? [{
     name: 'QEMU 10 (Debian 13)', after: ['system packages'],
     inputs: { paths: [], words: ['qemu-10', root, '1'] }, outputs: ['.cache/qemu-10/qemu.json'],

@@ -1,6 +1,7 @@
 // Builds the lab's guest from Debian packages: kernel, Redis, e2fsprogs, busybox, our witness.
 //
 //   node lab/guest/build.mjs            (called by the bootstrap; repeats only what changed)
+//   node lab/guest/build.mjs --packages (only downloads and unpacks, which needs no compiler)
 //
 // Output in guest/ of the cache directory: vmlinuz, initrd, data.raw, data.qcow2 (empty ext4 data
 // disks) and guest.json (version, paths, sizes, digests). It boots with
@@ -206,7 +207,7 @@ const build = async () => {
 };
 
 try {
-  await build();
+  await (process.argv.includes('--packages') ? unpack() : build());
 } catch (error) {
   process.stderr.write(`guest image: ${error.message}\n`);
   process.exitCode = 1;
