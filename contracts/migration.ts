@@ -331,6 +331,8 @@ export type SessionOutcome =
       readonly figures: TransferStats;
       readonly record: TransferRecord;
       readonly targetIncarnation: Incarnation;
+      /** When the source read in the ledger what `verifyMigration` would, with Settle still due. */
+      readonly confirmedAtMs?: number;
     }
   | { readonly kind: 'cancelled'; readonly by: string }
   | { readonly kind: 'failed'; readonly failure: FailureReport; readonly resumed: boolean };

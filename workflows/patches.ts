@@ -76,4 +76,6 @@ export const patches = {
   inspectsGuestCopies: 'inspects-guest-copies',
   /** A failure after a restart does not start the VM again. */
   restartsOnce: 'restarts-once',
+  /** The source's own read of the ledger after a switchover replaces `verifyMigration`. */
+  takesSourceRead: 'takes-source-read',
 } as const;

@@ -73,11 +73,15 @@ const dynamicDefaults = {
   'history.hostLevelCacheMaxSize': 8_192,
   // The web page and the API server list workflows more often than the default 10 a second.
   'frontend.namespaceRPS.visibility': 100,
+  // Ledger steps skip the task queue. Servers before 1.32 have it off.
+  'system.enableActivityEagerExecution': true,
 };
 
-export const dynamicSettings = ({ dynamicConfig }: EmbeddedConfig): object =>
-  Object.fromEntries(Object.entries({ ...dynamicDefaults, ...dynamicConfig })
-    .map(([key, value]) => [key, [{ value }]]));
+export const dynamicValues = ({ dynamicConfig }: EmbeddedConfig): [string, unknown][] =>
+  Object.entries({ ...dynamicDefaults, ...dynamicConfig });
+
+export const dynamicSettings = (config: EmbeddedConfig): object =>
+  Object.fromEntries(dynamicValues(config).map(([key, value]) => [key, [{ value }]]));
 
 export const uiSettings = (config: EmbeddedConfig): object => ({
   temporalGrpcAddress: `${loopback}:${config.port}`, host: loopback, port: config.uiPort,

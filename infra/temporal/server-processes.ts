@@ -12,7 +12,7 @@ import { makerOf, prepareDatabase } from './database.ts';
 import type { EmbeddedConfig } from './embedded-config.ts';
 import { hasTemporalServer, temporalFiles, temporalFolder } from './programs.ts';
 import {
-  dynamicSettings, loopback, serverSettings, sqlitePragmas, uiSettings,
+  dynamicSettings, dynamicValues, loopback, serverSettings, sqlitePragmas, uiSettings,
 } from './server-config.ts';
 
 const uiRestartAfterMs = 5_000;
@@ -40,7 +40,7 @@ function developmentArguments(config: EmbeddedConfig): string[] {
     ...each('--search-attribute',
       Object.values(migrationSearchAttributes).map((name) => [name, 'Keyword'])),
     ...each('--dynamic-config-value',
-      Object.entries(config.dynamicConfig).map(([key, value]) => [key, JSON.stringify(value)])),
+      dynamicValues(config).map(([key, value]) => [key, JSON.stringify(value)])),
   ];
 }
 

@@ -131,6 +131,7 @@ const scenes: Readonly<Record<string, Scene>> = {
     centre.disks = 2;
     return move(centre);
   },
+  'move-confirmed-by-source': (centre) => move(centre),
   'move-looked-at': async (centre) => {
     centre.copyMs = 7_000;
     return move(centre);

@@ -85,6 +85,16 @@ describe.skipIf(bench.env === null)('on a development server', () => {
     expect(await handle.result()).toMatchObject({ kind: 'completed' });
   });
 
+  // The fresh read is dated ahead, so that a slow workflow task does not age it.
+  it.each([[-1_500, false], [60_000, true]])('with a source that read the ledger %i ms ago, asks it again: %s', async (ageMs, asks) => {
+    centre.confirmationAgeMs = ageMs;
+    const { handle } = await startMigration(env.client, input('r1'));
+    expect(await handle.result()).toMatchObject({ kind: 'completed', epochAfter: 2, digest: 'd1'.repeat(16) });
+    const { events } = await env.client.workflow.getHandle(handle.workflowId).fetchHistory();
+    const steps = events!.map((event) => event.activityTaskScheduledEventAttributes?.activityType?.name);
+    expect(steps.includes('verifyMigration')).toBe(asks);
+  });
+
   it('shows how far the check at the target is, from its heartbeats alone', async () => {
     centre.check = { version: 1, pagesDone: 30_000, pagesTotal: 40_000, etaMs: 60_000 };
     const release = Promise.withResolvers<void>();

@@ -39,7 +39,9 @@ export function verify(run: MigrationRun): Promise<Verified> {
   run.status.pointOfNoReturnPassed = true;
   run.enter('verify', `host ${run.step.target}: all pages present and both images compared`);
   notifySwitchover(run);
-  return verifyTransfer(run.step);
+  const { step, confirmedDigest: digest } = run;
+  return digest === null ? verifyTransfer(step)
+    : verifyTarget(step, { digest, epochAfter: step.epoch + 1 });
 }
 
 /** Closes the migration in the ledger. */
@@ -90,13 +92,19 @@ export async function release(run: MigrationRun, settled: Verified): Promise<Mig
 export const failedOnTarget = ({ names }: MigrationRun, failure: FailureReport): MigrationOutcome =>
   ({ ...names, kind: 'failed', failure, runsOn: names.target, compensationFailures: [] });
 
+/** Asks the ledger, and then the target unless the migration has ended. */
+export async function verifyTransfer(step: StepInput, wasSilent = false): Promise<Verified> {
+  const ledger = await decidingSteps.verifyMigration(step);
+  return ledger.settled ? { ...ledger, needsSettle: false } : verifyTarget(step, ledger, wasSilent);
+}
+
 /**
  * Compares the target's digest with the ledger's records. A silent target gets the long timeout
  * only after the ledger has confirmed that it still owns the VM.
  */
-export async function verifyTransfer(step: StepInput, wasSilent = false): Promise<Verified> {
-  const ledger = await decidingSteps.verifyMigration(step);
-  if (ledger.settled) return { ...ledger, needsSettle: false };
+async function verifyTarget(
+  step: StepInput, ledger: Pick<Verified, 'digest' | 'epochAfter'>, wasSilent = false,
+): Promise<Verified> {
   const isFirst = !wasSilent && patched(patches.asksBehindSilence);
   const steps = (isFirst ? firstForwardSteps : forwardSteps)(targetQueueHost(step));
   const target = await steps.verifyTarget(step).catch((error: unknown) => {

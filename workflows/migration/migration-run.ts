@@ -49,6 +49,8 @@ export class MigrationRun {
   copyCount: number;
   /** Statistics of the switchover; unknown if its session could not report them. */
   stats: TransferStats = unknownStats;
+  /** The digest that the ledger has just confirmed to the source, if it has. */
+  confirmedDigest: string | null = null;
   /** Another switchover attempt follows the rollback, so the target keeps what it has received. */
   willRetry = false;
   /** False for a cloud move, whose steps are interrupted by commands and then repeated. */

@@ -2,7 +2,7 @@
  * The steps of a migration up to its switchover. All can be rolled back. Each stores its result in
  * the run, and skips the work that an earlier run of the same request has done.
  */
-import { deprecatePatch } from '@temporalio/workflow';
+import { deprecatePatch, patched } from '@temporalio/workflow';
 import type { HostName } from '../../contracts/identity.ts';
 import type { VmLocation } from '../../contracts/migration/vm-location.ts';
 import { codedFailure, ReportedFailure } from '../failure-of.ts';
@@ -15,6 +15,9 @@ import { attendCopy } from './attend-copy.ts';
 import { endOpenMigration } from './finish-migration.ts';
 import type { MigrationRun } from './migration-run.ts';
 import { undoCopyOnFailure, undoPrepareOnFailure } from './undo.ts';
+
+/** After an outage the migration may have ended without this run, which only the ledger knows. */
+const confirmationAgeMsMax = 2_000;
 
 /** Finds the source in the ledger. An orphaned migration of the same VM is finished first. */
 export async function locate(run: MigrationRun): Promise<void> {
@@ -110,4 +113,6 @@ export async function switchOver(run: MigrationRun): Promise<void> {
   if (session.kind === 'cancelled') throw codedFailure('migration/cancelled', session.by);
   if (session.kind === 'failed') throw new ReportedFailure(session.failure);
   run.stats = session.figures;
+  const isFresh = Math.abs(Date.now() - (session.confirmedAtMs ?? 0)) < confirmationAgeMsMax;
+  if (isFresh && patched(patches.takesSourceRead)) run.confirmedDigest = session.record.digest;
 }

@@ -24,6 +24,7 @@ import type {
 import type { OwnSite } from '../../../contracts/sites/ownership.ts';
 import type { RunningVm, VmSpec } from '../../../contracts/runner.ts';
 import { untilNear } from '../../../runners/host/migration/progress/until-near.ts';
+import { awaitsSettle } from '../../../runners/host/migration/source/source-decision.ts';
 import { signDeclined, signTransferRecord } from '../../../runners/ownership/signing.ts';
 import { systemMoment } from '../../../runners/ledger/core.ts';
 import { openLocalLedger } from '../../../runners/testing/local-ledger.ts';
@@ -80,6 +81,8 @@ export class FakeDatacentre {
   copyingMax = 0;
   /** Length of the memory copy, ms of real time. */
   copyMs = 50;
+  /** How long ago a source claims to have read the ledger when it reports a switchover. */
+  confirmationAgeMs = 0;
   /** A source's answer to whether a migration waits for the next window. */
   forecastWindow: (question: WindowQuestion) => TimeRange | null = () => null;
   /** What a source says at its release that it has sent in all. */
@@ -358,6 +361,7 @@ export class FakeDatacentre {
     await this.#fault('started', step, step.target);
     return {
       kind: 'handed-over', record: quiesced, targetIncarnation,
+      ...(awaitsSettle(await this.entry(vm), quiesced) && { confirmedAtMs: Date.now() - this.confirmationAgeMs }),
       figures: {
         totalMs: this.copyMs, totalParts: null, mode: 'pre-copy', downtimeMs: 8, rounds: 3, bytesOnWire: 1234567,
         downtimeParts: {

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { hostName, migrationId, requestId, vmName } from '../../../../contracts/identity.ts';
 import type { TransferRecord, VmEntry } from '../../../../contracts/ownership.ts';
 import {
-  ledgerAnswerMs, nextSourceStep, DecisionTimeout, readyTimeoutMs, type SourceView,
+  awaitsSettle, ledgerAnswerMs, nextSourceStep, DecisionTimeout, readyTimeoutMs, type SourceView,
 } from './source-decision.ts';
 
 const migration = migrationId(vmName('web'), requestId('r1'));
@@ -85,4 +85,14 @@ test('a target behind a long path has longer, and a slow answer is no absence th
     return timeout.waitedMs({ askedMs: 800, answeredMs: 1_500 });
   };
   expect([waitedMs(near), waitedMs(far)]).toEqual([0, 1_500]);
+});
+
+test('a source confirms only the recorded start of its own image, before Settle', () => {
+  const started = { ...committed, lastStarted: 4 };
+  expect(awaitsSettle(started, record)).toBe(true);
+  const others: (VmEntry | null)[] = [
+    null, preparing, committed, { ...started, phase: 'owned' },
+    { ...started, epoch: 5, lastStarted: 5 }, { ...started, ready: { ...record, digest: 'bb' } },
+  ];
+  expect(others.filter((entry) => awaitsSettle(entry, record))).toEqual([]);
 });

@@ -6,7 +6,7 @@
 import type { HostName, MigrationId } from '../../../../contracts/identity.ts';
 import { timing } from '../../../../contracts/limits.ts';
 import type { MigrationPolicy } from '../../../../contracts/migration.ts';
-import type { VmEntry } from '../../../../contracts/ownership.ts';
+import type { TransferRecord, VmEntry } from '../../../../contracts/ownership.ts';
 import type { SourceSnapshot } from '../../../data-plane/sessions.ts';
 
 /** Of a path that nobody has looked at. */
@@ -125,6 +125,13 @@ function whileStarted(view: SourceView, entry: VmEntry): SourceStep {
     && !view.targetRuns && !view.targetGaveUp;
   return { kind: mayBeDeclined ? 'wait' : 'handed-over' };
 }
+
+/** Whether the target has recorded an equal image and its start, and only Settle is left. */
+export const awaitsSettle = (
+  entry: VmEntry | null, own: Pick<TransferRecord, 'migration' | 'epoch' | 'digest'>,
+): boolean => entry?.phase === 'unsettled' && entry.migration === own.migration
+  && entry.epoch === own.epoch + 1 && entry.lastStarted === entry.epoch
+  && entry.ready?.digest === own.digest;
 
 /** Both records are in: only a target that gave up makes the source ask for an abort. */
 function whileReady(view: SourceView, entry: VmEntry): SourceStep {

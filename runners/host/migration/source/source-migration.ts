@@ -23,6 +23,7 @@ import {
   isLedgerFull, proposeUntilAnswered, proposeUntilDecided, readEntry, sourceNote,
 } from '../ledger-steps.ts';
 import { openWithRetry } from './retrying-link.ts';
+import { awaitsSettle } from './source-decision.ts';
 import { cutIfTargetStalls } from './stalled-stop.ts';
 import type { PeerMessage } from '../peer-messages.ts';
 import type { PeerConversation, SourceDisks, SourceOptions } from '../ports.ts';
@@ -445,7 +446,10 @@ export class SourceMigration {
     const entry = await readEntry(world, vm);
     const targetIncarnation = message?.incarnation ?? entry?.startedBy ?? null;
     if (targetIncarnation === null) throw new CodedError('internal', 'a start without incarnation');
-    return { kind: 'handed-over', figures, record: facts.record, targetIncarnation };
+    return {
+      kind: 'handed-over', figures, record: facts.record, targetIncarnation,
+      ...(awaitsSettle(entry, facts.record) && { confirmedAtMs: world.nowMs() }),
+    };
   }
 
   /** The target's marks follow its start; without a link the downtime is what the source saw. */
