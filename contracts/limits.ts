@@ -83,7 +83,7 @@ export const timing = {
    * Delay from the start on the target to verification. A guest that has just arrived faults on
    * every page that it touches, and its clients would notice a shared core.
    */
-  exactnessCheckAfterMs: 200,
+  exactnessCheckAfterMs: 100,
   /** Longest verification in the blackout; afterwards, the least wait for one that is stuck. */
   exactnessCheckMsMax: 60_000,
   /** A migration waits this long for a host that is cut off or whose runner is restarting. */

@@ -208,6 +208,7 @@ export class HostRunner {
     try {
       await this.#sweepSessions();
       const vms = await this.#context.hypervisor.list();
+      this.#leftTracking.noteFound(vms.map(({ vm }) => vm));
       await this.#reconciler.take(vms, async ({ vm, runState }) => {
         if (this.vms.creations.has(vm) || this.offline.has(vm)) return;
         if (this.#context.isHeld(vm)) return this.#tendHeld(vm, runState);
@@ -218,8 +219,12 @@ export class HostRunner {
         if (runState !== 'running' && runState !== 'paused') return;
         await this.#mendVolumes(vm);
         if (!await this.autonomy.holds(vm)) await rotateLogs(this.#context.hypervisor.paths(vm));
-        if (runState === 'running') await this.ownership.completeAdoption(vm);
-        if (runState === 'running') void this.#leftTracking.end(this.#context, vm);
+        if (runState !== 'running') return;
+        await this.ownership.completeAdoption(vm);
+        if (this.isMoving(vm)) return;
+        void this.#leftTracking.end(this.#context, vm);
+        // A migration repeats it, and reports its failure.
+        await this.#context.hypervisor.inspectAhead(vm).catch(() => undefined);
       });
       await this.#tidyBaselines();
       await this.#watchMemory();

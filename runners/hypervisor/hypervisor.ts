@@ -36,7 +36,7 @@ import { applyDiskLimits } from './hardware/disk-backends.ts';
 import { readGenerationId } from './hardware/generation-id.ts';
 import { removeLimiter } from './hardware/nic-limits.ts';
 import type { HypervisorConfig } from './hypervisor-config.ts';
-import { describeRunning, readFacts, specOfRunning } from './inspection.ts';
+import { describeRunning, readFacts, specOfRunning, wasInspected } from './inspection.ts';
 import { IsolatedSegments } from './isolated-segments.ts';
 import { previousLog } from './log-rotation.ts';
 import { MonitorConnections } from './monitor-connections.ts';
@@ -340,6 +340,11 @@ export class Hypervisor {
       spec,
       generationId: await readGenerationId(spec, this.paths(vm)),
     });
+  }
+
+  /** Takes a VMM's first inspection, which is slow, out of its next migration. */
+  async inspectAhead(vm: VmName): Promise<void> {
+    if (!wasInspected((await this.monitor(vm)).qmp)) await this.inspect(vm);
   }
 
   /**

@@ -64,49 +64,61 @@ export interface MemoryBackend {
 /** File system type of hugetlbfs in statfs(2). */
 const hugetlbfsMagic = 0x958458f6;
 const anyProperty = z.unknown();
-/** A VMM's flags never change, and reading them takes most of an inspection's time. */
-const knownCpuFlags = new WeakMap<QmpClient, Pick<VmmFacts, 'cpuFlags' | 'cpuFlagsOff'>>();
 
-/**
- * Reads the facts; all questions of one step are sent at once. About 40 ms: not for the blackout.
- */
+type FixedFacts = Pick<
+  VmmFacts, 'machineType' | 'machineBackend' | 'cpuFlags' | 'cpuFlagsOff' | 'cpuVendor'>;
+/** These never change in a VMM, and reading them takes most of an inspection's time. */
+const fixedFacts = new WeakMap<QmpClient, FixedFacts>();
+
+export const wasInspected = (qmp: QmpClient): boolean => fixedFacts.has(qmp);
+
+const readText = (qmp: QmpClient, path: string, property: string): Promise<string> =>
+  qmp.execute('qom-get', { arguments: { path, property }, reply: textReply });
+
+async function readFixedFacts(
+  qmp: QmpClient, cpuModel: string, cpuPath: string, addedFlags: readonly string[],
+): Promise<FixedFacts> {
+  const [machine, backend, cpuVendor, flags] = await Promise.all([
+    readText(qmp, '/machine', 'type'), readText(qmp, '/machine', 'memory-backend'),
+    readText(qmp, cpuPath, 'vendor'), readCpuFlags(qmp, cpuModel, cpuPath, addedFlags),
+  ]);
+  return {
+    ...flags, cpuVendor,
+    machineType: machine.replace(/-machine$/, ''), machineBackend: backend.split('/').at(-1) ?? '',
+  };
+}
+
+/** Reads the facts; all questions of one step are sent at once. Too slow for the blackout. */
 export async function readFacts(
   qmp: QmpClient, addedFlags: readonly string[] = [],
 ): Promise<VmmFacts> {
-  const get = async (path: string, property: string): Promise<string> =>
-    await qmp.execute('qom-get', { arguments: { path, property }, reply: textReply });
-  const [status, machine, machineBackend, cpus, memory, nodes, named, anonymous, pci] =
-    await Promise.all([
-      qmp.execute('query-status', { reply: statusReply }),
-      get('/machine', 'type'),
-      get('/machine', 'memory-backend'),
-      qmp.execute('query-cpus-fast', { reply: cpusReply }),
-      qmp.execute('query-memdev', { reply: memoryBackendsReply }),
-      qmp.execute('query-named-block-nodes', { arguments: { flat: true }, reply: blockNodesReply }),
-      qmp.execute('qom-list', { arguments: { path: '/machine/peripheral' }, reply: qomListReply }),
-      qmp.execute('qom-list', {
-        arguments: { path: '/machine/peripheral-anon' },
-        reply: qomListReply,
-      }),
-      qmp.execute('query-pci', { reply: pciReply }),
-    ]);
-  const cpuTypes = (await Promise.all(cpus.map((cpu) => get(cpu['qom-path'], 'type'))))
-    .map((type) => type.replace(/-x86_64-cpu$/, ''));
-  const cpuPath = cpus[0]?.['qom-path'] ?? '';
-  const offloads = await Promise.all(named.filter(({ type }) => type === 'child<virtio-net-pci>')
-    .map(({ name }) => readNicOffloads(qmp, name)));
-  const cpuFlags = knownCpuFlags.get(qmp)
-    ?? await readCpuFlags(qmp, cpuTypes[0] ?? '', cpuPath, addedFlags);
-  knownCpuFlags.set(qmp, cpuFlags);
+  const list = (path: string): Promise<z.infer<typeof qomListReply>> =>
+    qmp.execute('qom-list', { arguments: { path }, reply: qomListReply });
+  const [status, cpus, memory, nodes, named, anonymous, pci] = await Promise.all([
+    qmp.execute('query-status', { reply: statusReply }),
+    qmp.execute('query-cpus-fast', { reply: cpusReply }),
+    qmp.execute('query-memdev', { reply: memoryBackendsReply }),
+    qmp.execute('query-named-block-nodes', { arguments: { flat: true }, reply: blockNodesReply }),
+    list('/machine/peripheral'),
+    list('/machine/peripheral-anon'),
+    qmp.execute('query-pci', { reply: pciReply }),
+  ]);
+  const [cpuTypes, offloads, backends] = await Promise.all([
+    Promise.all(cpus.map(async (cpu) =>
+      (await readText(qmp, cpu['qom-path'], 'type')).replace(/-x86_64-cpu$/, ''))),
+    Promise.all(named.filter(({ type }) => type === 'child<virtio-net-pci>')
+      .map(({ name }) => readNicOffloads(qmp, name))),
+    Promise.all(memory.map((backend) => readBackend(qmp, backend))),
+  ]);
+  const fixed = fixedFacts.get(qmp)
+    ?? await readFixedFacts(qmp, cpuTypes[0] ?? '', cpus[0]?.['qom-path'] ?? '', addedFlags);
+  fixedFacts.set(qmp, fixed);
   return {
+    ...fixed,
     status: status.status,
-    machineType: machine.replace(/-machine$/, ''),
-    machineBackend: machineBackend.split('/').at(-1) ?? '',
     cpuTypes,
-    ...cpuFlags,
-    cpuVendor: await get(cpuPath, 'vendor'),
     nicOffloads: [...new Set(offloads.flat())],
-    backends: await Promise.all(memory.map((backend) => readBackend(qmp, backend))),
+    backends,
     nodes,
     devices: [...named, ...anonymous].flatMap(({ name, type }) => {
       const child = /^child<(.+)>$/.exec(type)?.[1];
@@ -122,17 +134,8 @@ async function readBackend(
 ): Promise<MemoryBackend> {
   const id = memory.id ?? '';
   const path = `/objects/${id}`;
-  const type = await qmp.execute('qom-get', {
-    arguments: { path, property: 'type' },
-    reply: textReply,
-  });
-  const file =
-    type !== 'memory-backend-file'
-      ? null
-      : await qmp.execute('qom-get', {
-          arguments: { path, property: 'mem-path' },
-          reply: textReply,
-        });
+  const type = await readText(qmp, path, 'type');
+  const file = type === 'memory-backend-file' ? await readText(qmp, path, 'mem-path') : null;
   const system = file === null ? null : await statfs(file).catch(() => null);
   return {
     id,

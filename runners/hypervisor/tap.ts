@@ -8,7 +8,7 @@ import { CodedError } from '../../contracts/failures.ts';
 import type { HostName, VmName } from '../../contracts/identity.ts';
 import { runProgram } from './run-program.ts';
 
-const programOptions = { failure: 'vm/start-failed', timeoutMs: 10_000 } as const;
+const programOptions = { failure: 'vm/start-failed', timeoutMs: 10_000, isUrgent: true } as const;
 const ip = (...args: readonly string[]): Promise<string> =>
   runProgram(['ip', ...args], programOptions);
 

@@ -42,7 +42,7 @@ async function isAnswered(
   const text = await runProgram(
     ['busybox', 'arping', '-D', '-c', String(arpProbeCount), '-w', String(arpProbeCount),
       '-I', bridge, address],
-    { failure: 'host/unreachable', timeoutMs: 10_000, answerCodes: [1] },
+    { failure: 'host/unreachable', timeoutMs: 10_000, answerCodes: [1], isUrgent: true },
   );
   const answers = [...text.matchAll(/\[([0-9a-fA-F:]{11,17})\]/g)].map((match) =>
     (match[1] ?? '').toLowerCase().split(':').map((part) => part.padStart(2, '0')).join(':'));
@@ -78,36 +78,42 @@ export async function volumeObstacles(
   return found;
 }
 
+/** The addresses of the VM that another machine answers for. A silent guest costs two seconds. */
+async function answeredAddresses({ config }: HostContext, { nics }: RunningVm): Promise<string[]> {
+  const found = await Promise.all(nics.map(async ({ address, macAddress, segment }) => {
+    const plain = plainAddress(address ?? '');
+    const port = segmentPorts(config)[segment];
+    if (port === undefined || plain === null || segment === config.routed?.segment) return [];
+    const isTaken = await withInterfaceOn(port,
+      (bridge) => isAnswered({ bridge, address: plain, mac: macAddress }));
+    return isTaken ? [plain] : [];
+  }));
+  return found.flat();
+}
+
 /** Collects everything that can be measured without touching the VM. */
 export async function observeTarget(
   context: HostContext, running: RunningVm, entry: VmEntry | null,
 ): Promise<TargetObservations> {
-  const { config, hypervisor, host, baselines, memory, offer } = context;
-  const [disk, kept] = await Promise.all([statfs(config.stateDir), baselines.heldBytes()]);
-  const look = await hypervisor.look(running.name);
-  const isOurs = entry?.owner === host;
+  const { config, hypervisor, host, baselines, offer } = context;
   const hasOffloads = (running.nicOffloads ?? []).length > 0
     && context.facts.machineTypes.includes(running.machineType);
-  const addressesAnswered: string[] = [];
-  for (const { address, macAddress, segment } of running.nics) {
-    const plain = plainAddress(address ?? '');
-    const port = segmentPorts(config)[segment];
-    if (port === undefined || plain === null || segment === config.routed?.segment) continue;
-    const isTaken = await withInterfaceOn(port,
-      (bridge) => isAnswered({ bridge, address: plain, mac: macAddress }));
-    if (isTaken) addressesAnswered.push(plain);
-  }
+  const [addressesAnswered, disk, kept, look, memory, nicOffloads, bootFiles, volumes] =
+    await Promise.all([
+      answeredAddresses(context, running), statfs(config.stateDir), baselines.heldBytes(),
+      hypervisor.look(running.name), context.memory.room(running.name),
+      hasOffloads ? offer.nicOffloads(running.machineType) : [],
+      bootFileObstacle(context, running), volumeObstacles(context, running, entry),
+    ]);
   return {
-    memory: await memory.room(running.name),
+    memory, addressesAnswered, nicOffloads,
     // Baselines are evicted for an incoming VM.
     diskFreeBytes: disk.bavail * disk.bsize + kept.disk,
-    namesTaken: isOurs || look.runState === 'running'
+    namesTaken: entry?.owner === host || look.runState === 'running'
       ? [hypervisor.paths(running.name).directory] : [],
-    addressesAnswered,
     cpu: offer.cpu,
-    nicOffloads: hasOffloads ? await offer.nicOffloads(running.machineType) : [],
-    bootFileObstacle: await bootFileObstacle(context, running),
+    bootFileObstacle: bootFiles,
     kernelObstacle: await kernelObstacle(),
-    volumeObstacles: await volumeObstacles(context, running, entry),
+    volumeObstacles: volumes,
   };
 }

@@ -19,16 +19,20 @@ interface Runner {
 
 export class LeftTracking {
   readonly #runner: Runner;
-  readonly #checked = new Set<VmName>();
+  #unchecked: Set<VmName> | null = null;
 
   constructor(runner: Runner) {
     this.#runner = runner;
   }
 
-  /** Looks once at each running VM. It never fails, because the guest is only slower without it. */
+  /** Only the first call counts: an earlier runner has not touched the VMs that come later. */
+  noteFound(vms: readonly VmName[]): void {
+    this.#unchecked ??= new Set(vms);
+  }
+
+  /** Looks once at such a VM. It never fails, because the guest is only slower without it. */
   async end({ hypervisor, engine, log }: HostContext, vm: VmName): Promise<void> {
-    if (this.#checked.has(vm) || this.#runner.isMoving(vm)) return;
-    this.#checked.add(vm);
+    if (this.#unchecked?.delete(vm) !== true) return;
     try {
       const [{ memoryPath }, vmmPid, { memoryBytes }] =
         await Promise.all([hypervisor.identity(vm), hypervisor.vmmPid(vm), hypervisor.spec(vm)]);

@@ -59,8 +59,6 @@ function whileCalled<T>(work: Promise<T>, { signal }: StepCall): Promise<T> {
     signal.removeEventListener('abort', leave);
   });
 }
-/** The workflow goes on later: a guest that was just started needs the CPUs itself, ms. */
-const firstOfGuestMs = 150;
 
 /**
  * Returns the action for an unattended session. One in switchover or serving pages is left to
@@ -132,7 +130,8 @@ export class OutgoingMigrations {
     const move = await this.#open(input, call);
     const ended = await this.#attended(move, whileCalled(move.run().catch(asEnded), call));
     const outcome = this.#forecasts.get(move)?.ended(ended) ?? ended;
-    return outcome.kind === 'handed-over' ? sleep(firstOfGuestMs, outcome) : outcome;
+    // The next step waits as long anyway, and control may share its CPUs with the arriving guest.
+    return outcome.kind === 'handed-over' ? sleep(timing.exactnessCheckAfterMs, outcome) : outcome;
   }
 
   async command(input: CommandInput): Promise<void> {

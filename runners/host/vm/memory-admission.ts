@@ -44,10 +44,12 @@ const bytesOnHugePages = (memoryBytes: number): number =>
   sum([memoryBytes, memoryBytes / pageSizeBytes * journalBytesPerPage]
     .map((bytes) => Math.ceil(bytes / hugePageBytes) * hugePageBytes));
 
-async function memoryFiles(directory: string): Promise<readonly MemoryFile[]> {
+async function memoryFiles(
+  directory: string,
+): Promise<{ readonly files: readonly MemoryFile[]; readonly hasHugePages: boolean }> {
   const names = (await readdir(directory)).filter((name) => name.endsWith('.ram'));
   const { hasHugePages } = await tmpfsOptionsOf(directory);
-  return Promise.all(names.map(async (name) => {
+  const files = await Promise.all(names.map(async (name) => {
     const { size = 0, blocks = 0, blksize = 0 } =
       await stat(join(directory, name)).catch(() => null) ?? {};
     const usedBytes = blocks * 512;
@@ -55,6 +57,7 @@ async function memoryFiles(directory: string): Promise<readonly MemoryFile[]> {
     const fullBytes = hasHugePages || blksize === hugePageBytes ? bytesOnHugePages(size) : size;
     return { vm, usedBytes, untouchedBytes: Math.max(0, fullBytes - usedBytes) };
   }));
+  return { files, hasHugePages };
 }
 
 async function freeNow(directory: string): Promise<MemoryRoom> {
@@ -74,7 +77,7 @@ export async function memoryFreeBytes(directory: string): Promise<number> {
 
 /** Memory that guests were given and have not touched yet. */
 export const promisedMemoryBytes = async (directory: string): Promise<number> =>
-  sum((await memoryFiles(directory)).map(({ untouchedBytes }) => untouchedBytes));
+  sum((await memoryFiles(directory)).files.map(({ untouchedBytes }) => untouchedBytes));
 
 /** Memory that this host can give to guests in all. */
 export async function memoryCapacityBytes(config: MemoryConfig): Promise<number> {
@@ -121,10 +124,9 @@ export class MemoryAdmission {
     const { memoryDir, memoryOvercommit } = this.#config;
     // In this order, whatever starts or grows meanwhile is counted twice rather than missed.
     const starting = new Map(this.#starting);
-    const files = await memoryFiles(memoryDir);
+    const { files, hasHugePages } = await memoryFiles(memoryDir);
     const free = await freeNow(memoryDir);
     const kept = await this.#baselines.heldBytes();
-    const { hasHugePages } = await tmpfsOptionsOf(memoryDir);
     const changeBytes = kept.memory
       - sum([...starting].filter(([other]) => other !== vm)
         .map(([, bytes]) => (hasHugePages ? bytesOnHugePages(bytes) : bytes)))

@@ -29,6 +29,8 @@ const THREADS_BESIDE_MAX: usize = 4;
 const THREADS_MAX: usize = 16;
 /// Threads pause after this much work, because each pause costs as much as an empty chunk.
 const WORK_BETWEEN_PAUSES: Duration = Duration::from_micros(200);
+/// Rest that a thread may make up for by working without pauses.
+const CREDIT_MAX: Duration = Duration::from_millis(10);
 /// Part of its core that a thread takes beside running guests, as long as that is enough.
 const DUTY_MIN: f64 = 0.25;
 /// A check beside guests aims to be over by then, because Settle waits for it.
@@ -208,7 +210,7 @@ impl<'a> Worker<'a> {
         differ: &dyn Fn(usize, PageSet),
     ) -> Result<(), Failure> {
         let chunks = chunk_count(self.of.memory.length());
-        let mut began = thread_cpu_time();
+        let (mut began, mut due) = (thread_cpu_time(), Instant::now());
         loop {
             let chunk = next.fetch_add(1, Ordering::Relaxed);
             if chunk >= chunks || (self.of.ended)() {
@@ -221,7 +223,11 @@ impl<'a> Worker<'a> {
             self.of.done_pages.fetch_add(CHUNK_PAGES as u64, Ordering::Relaxed);
             let worked = thread_cpu_time().saturating_sub(began);
             if rest > 0.0 && worked >= WORK_BETWEEN_PAUSES {
-                thread::sleep(worked.mul_f64(rest));
+                // Waiting for a core counts as rest, and so does a sleep that ran over.
+                let now = Instant::now();
+                due = due.max(now.checked_sub(CREDIT_MAX).unwrap_or(now));
+                due += worked.mul_f64(1.0 + rest);
+                thread::sleep(due.saturating_duration_since(now));
                 began = thread_cpu_time();
             }
         }

@@ -395,7 +395,7 @@ export class HostReplication implements DiskWatcher {
     await (replicator?.suspended(remove) ?? remove());
   }
 
-  /** Resolves when the writes up to a migration's switchover are in the repository. */
+  /** Resolves when the writes up to a switchover are in the repository, or after a timeout. */
   async handedOff(vm: VmName): Promise<void> {
     await this.#replicators.get(vm)?.handedOff();
   }
