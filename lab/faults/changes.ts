@@ -25,7 +25,10 @@ export class Changes {
     const changes = new Changes(scratch, paths);
     mkdirSync(scratch, { recursive: true });
     await Promise.all(changes.#copies.map(({ path, copy }) =>
-      runCommand(['cp', '--sparse=always', path, copy])));
+      runCommand(['cp', '--sparse=always', path, copy]).catch((error: unknown) => {
+        // A released source is removed even while its runner is held at a fault point.
+        if (existsSync(path)) throw error;
+      })));
     return changes;
   }
 

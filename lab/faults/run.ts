@@ -82,15 +82,21 @@ export class FaultRun {
   readonly #cluster: Cluster;
   readonly #cell: Cell | null;
   readonly #tell: (what: string) => void;
+  readonly #policy: MigrationPolicy;
   readonly #clock = new StepClock();
   /** Epoch that the move began under. */
   #epoch = 0;
 
   /** Without a cell nothing is done to the move: others are compared with it. */
-  constructor(cluster: Cluster, cell: Cell | null, tell: (what: string) => void) {
+  constructor(
+    cluster: Cluster, cell: Cell | null, tell: (what: string) => void,
+    policy: Partial<MigrationPolicy> = {},
+  ) {
     this.#cluster = cluster;
     this.#cell = cell;
     this.#tell = tell;
+    const pace = cell?.phase === 'memory' ? slowly : cell?.phase === 'post-copy' ? thinly : {};
+    this.#policy = { ...defaultPolicy, deadlineMs: 120_000, ...pace, ...policy };
   }
 
   /** Moves a guest that is there already, and stays. Failure: internal. */
@@ -111,7 +117,7 @@ export class FaultRun {
     baselineBytes: number | null,
   ): Promise<Omit<RunRecord, 'wholeMs' | 'partsMs'>> {
     const before = await putToWork(
-      guest.outside, this.#cell?.phase === 'post-copy' ? heavyLoad : lightLoad);
+      guest.outside, this.#policy.postCopy === 'never' ? lightLoad : heavyLoad);
     this.#epoch = (await this.#cluster.ledger.readVm(guest.vm))?.epoch ?? 0;
     const sentBefore = await this.#sentBytes();
     this.#clock.end('load');
@@ -155,14 +161,6 @@ export class FaultRun {
   async #sentBytes(): Promise<number> {
     const { namespace, migrationInterface } = this.#cluster.source;
     return (await namespaceBytes(namespace, migrationInterface))?.sentBytes ?? 0;
-  }
-
-  get #policy(): MigrationPolicy {
-    const phase = this.#cell?.phase;
-    return {
-      ...defaultPolicy, deadlineMs: 120_000,
-      ...(phase === 'memory' ? slowly : phase === 'post-copy' ? thinly : {}),
-    };
   }
 
   /** Starts the move, hurts the victim at the phase; answers when the fault was over. */

@@ -26,13 +26,16 @@ export const soakCells: readonly Cell[] = cellsOf({ victims: [], phases: [], fau
     && cell.victim !== 'volume-server' && cell.fault !== 'disk-full'
     && clockOf(cell.fault) === null);
 
-/** What the next move meets; every kind of fault is as likely, or its rare ones were never seen. */
-export function nextCell(random: () => number): Cell | null {
+/** Every kind of fault is as likely, or its rare ones would never be seen. */
+export function pickCell(cells: readonly Cell[], random: () => number): Cell | null {
   const pick = <T>(from: readonly T[]): T | undefined => from[Math.floor(random() * from.length)];
-  if (random() >= faultShare) return null;
-  const fault = pick([...new Set(soakCells.map((cell) => cell.fault))]);
-  return pick(soakCells.filter((cell) => cell.fault === fault)) ?? null;
+  const fault = pick([...new Set(cells.map((cell) => cell.fault))]);
+  return pick(cells.filter((cell) => cell.fault === fault)) ?? null;
 }
+
+/** The fault of the next migration, if it has one. */
+export const nextCell = (random: () => number): Cell | null =>
+  (random() < faultShare ? pickCell(soakCells, random) : null);
 
 /** One move and what the lab holds after it. */
 export interface SoakStep {

@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process';
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { release } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
 import { guestPagesOf } from '../../lab/bench/guest/huge-pages.ts';
 import { Lab } from '../../lab/lab.ts';
 import { scriptPath } from '../../lib/installation.ts';
@@ -26,10 +26,12 @@ describeWith('huge pages on h1 and small ones on h2', missing, () => {
       .find((pid) => readFileSync(`/proc/${pid}/maps`, 'utf8').includes(memoryPath));
     return { vmmPid, memoryPath, memoryBytes: statSync(memoryPath).size };
   }
-  const hugeShare = () => expect.poll(async () => {
+  const readShare = async () => {
     const { vmmPid, memoryBytes } = await vmm();
     return guestPagesOf(readFileSync(`/proc/${vmmPid}/smaps`, 'utf8'), memoryBytes).hugePageShare;
-  }, { timeout: 60_000, interval: 200 });
+  };
+  const hugeShare = () => expect.poll(readShare, { timeout: 60_000, interval: 200 });
+  afterEach(async () => console.log(`share of the guest on huge pages: ${await readShare()}`));
 
   beforeAll(async () => {
     stage = await MoveStage.composeIn(await Lab.raise({ hostCount: 2, smallPages: 'h2' }), {});

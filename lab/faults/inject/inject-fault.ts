@@ -52,6 +52,9 @@ export interface ClusterNeeds {
   readonly ledgerCount?: number;
   /** Between the two hosts; absent: a cable. */
   readonly wan?: WanLink;
+  readonly baselines?: boolean;
+  /** Hosts without huge pages, such as `h2`. */
+  readonly smallPages?: string;
 }
 
 /** Processes of the lab by victim that are the same whichever way a guest moves. */
@@ -107,10 +110,12 @@ export class Cluster {
    */
   static async raise(
     onLab: (lab: Lab) => void,
-    { smallDisks = false, ownClocks = false, sharedVolumes = false, ledgerCount = 1, wan }:
-      ClusterNeeds = {},
+    {
+      smallDisks = false, ownClocks = false, sharedVolumes = false, ledgerCount = 1, wan,
+      baselines = false, smallPages,
+    }: ClusterNeeds = {},
   ): Promise<Cluster> {
-    const lab = await Lab.raise({ hostCount: 2 });
+    const lab = await Lab.raise({ hostCount: 2, ...(smallPages && { smallPages }) });
     onLab(lab);
     try {
       if (wan !== undefined) await startWan(lab, wan);
@@ -119,7 +124,7 @@ export class Cluster {
       const image = placeGuestImage(imageDirectory(lab));
       const clocks = new Map<string, ProcessClock>();
       const services = await composeLab({
-        lab, program: systemQemuProgram, volumes, ledgerCount,
+        lab, program: systemQemuProgram, volumes, ledgerCount, baselines,
         ...(ownClocks ? {
           environmentOf: (name) => {
             const clock = new ProcessClock(lab, name, { isHost: name.startsWith('host-') });
