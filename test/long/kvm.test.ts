@@ -1,4 +1,4 @@
-/** Dirty tracking, vhost-net and the VMs' control groups under real KVM and systemd. */
+/** Dirty tracking on huge pages, vhost-net and the VMs' control groups under real KVM and systemd. */
 import { existsSync } from 'node:fs';
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -29,6 +29,7 @@ describeWith('a KVM guest', missing, () => {
     expect(migrations.map((line): unknown => JSON.parse(line))).toMatchObject(
       [false, true].map((hasVhost) => ({
         decision: 'switch-over', wrongPageCount: 0, failures: 0, hasVhost,
+        hugeBefore: expect.closeTo(1, 1) as number, hugeAfter: expect.closeTo(1, 1) as number,
         group: expect.stringMatching(/^0::\/machine\.slice\/novacron-vm-nested-\d+\.scope$/) as string,
       })));
   }, buildMsMax + hostMsMax);

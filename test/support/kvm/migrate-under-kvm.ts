@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import { pino } from 'pino';
 import { hostName, incarnation, vmName } from '../../../contracts/identity.ts';
 import { mib } from '../../../contracts/units.ts';
+import { guestPagesOf } from '../../../lab/bench/guest/huge-pages.ts';
 import { runCommand } from '../../../lab/command.ts';
 import { readQemuProgram } from '../../../lab/guest-image.ts';
 import { cacheDirectory, nativeProgram } from '../../../lib/installation.ts';
@@ -57,6 +58,9 @@ async function migrate(from: Hypervisor, to: Hypervisor): Promise<object> {
   const vmmOn = async (host: Hypervisor) => ({
     pid: await host.vmmPid(vm) ?? 0, memoryPath: (await host.identity(vm)).memoryPath ?? '' });
   const [old, fresh] = [await vmmOn(from), await vmmOn(to)];
+  const hugeShareOf = (pid: number) =>
+    guestPagesOf(readFileSync(`/proc/${pid}/smaps`, 'utf8'), memoryBytes).hugePageShare;
+  const hugeBefore = hugeShareOf(old.pid);
   const { incomingSocket } = to.paths(vm);
   const deviceSocket = join(from.paths(vm).runDirectory, 'device-out.sock');
   const { source, target } = engine.sessions({
@@ -83,6 +87,7 @@ async function migrate(from: Hypervisor, to: Hypervisor): Promise<object> {
   const threads = await runCommand(['sh', '-c', `cat /proc/${fresh.pid}/task/*/comm`]);
   return {
     decision, round, wrongPageCount, failures, hasVhost: threads.includes('vhost'),
+    hugeBefore, hugeAfter: hugeShareOf(fresh.pid),
     group: readFileSync(`/proc/${fresh.pid}/cgroup`, 'utf8').trim(),
   };
 }

@@ -35,6 +35,7 @@ SuccessAction=poweroff-immediate
 FailureAction=poweroff-immediate
 [Service]
 ExecStartPre=+/bin/sh -c 'chown :100 /dev/kvm /dev/vhost-net; chmod 660 /dev/kvm /dev/vhost-net'
+ExecStartPre=+/bin/mount -o remount,huge=within_size /dev/shm
 ExecStart=
 ExecStart=${realpathSync(process.execPath)} ${script}
 Restart=no
