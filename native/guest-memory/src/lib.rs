@@ -8,6 +8,7 @@
 //! started. A preloaded library would need control over each VMM's start, which adopted VMs rule
 //! out. `session` decides what to do with pages and faults. Requires Linux 6.7 on x86-64.
 
+mod allocator;
 mod chunk_buffer;
 mod discard_watch;
 mod error;
@@ -20,6 +21,7 @@ mod tracking;
 mod userfault;
 mod zero;
 
+pub use allocator::HugePageAllocator;
 pub use chunk_buffer::ChunkBuffer;
 pub use discard_watch::DiscardWatch;
 pub use error::MemoryError;

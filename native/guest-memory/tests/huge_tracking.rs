@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use novacron_guest_memory::{DirtyTracker, DiscardWatch, MemoryFile};
+use novacron_guest_memory::{DirtyTracker, DiscardWatch, HugePageAllocator, MemoryFile};
 use novacron_guest_process::{GuestProcess, HUGE_PAGE, PrivateTmpfs};
 
 const BYTES: u64 = 128 << 20;
@@ -184,4 +184,22 @@ fn counting_writes_leaves_untouched_memory_its_huge_mappings() {
     guest.expect_huge_mappings(3);
     guest.write_pages(20_000, 1, 2);
     assert_eq!(guest.huge_mappings(), 4);
+}
+
+#[test]
+fn an_allocation_ahead_gives_one_huge_page_and_changes_no_data() {
+    let Some(_tmpfs) = PrivateTmpfs::mount("within_size") else { return };
+    let guest = guest(0);
+    let mut tracker = track(&guest);
+    let file = MemoryFile::open_target(guest.path(), BYTES).expect("the file");
+    let allocator = HugePageAllocator::of(&file).expect("a mapping");
+    allocator.allocate(700);
+    assert_eq!(guest.allocated_bytes(), HUGE_PAGE);
+    file.write(&[7; 4096], 700 * 4096).expect("written");
+    allocator.allocate(700);
+    allocator.allocate(PAGES);
+    let mut page = [0; 4096];
+    file.read(&mut page, 700 * 4096).expect("read");
+    assert_eq!((page, guest.allocated_bytes()), ([7; 4096], HUGE_PAGE));
+    assert_eq!(collect(&mut tracker), BTreeSet::new());
 }

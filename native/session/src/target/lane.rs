@@ -7,7 +7,7 @@ use novacron_core::digest::beginning;
 use novacron_core::frame::{Frame, Refusal};
 use novacron_core::pages::{PageSet, lane_of_chunk};
 use novacron_core::{CHUNK_BYTES, CHUNK_PAGES, PAGE_BYTES};
-use novacron_guest_memory::ChunkBuffer;
+use novacron_guest_memory::{ChunkBuffer, HugePageAllocator};
 use novacron_transport::{Lane, LaneReader, LaneWriter};
 
 use crate::completion::lock;
@@ -36,8 +36,9 @@ pub(crate) fn serve(shared: &Arc<Shared>, lane: Lane, index: u16, count: u16) {
     }
     let mut state = lock(&slot.state);
     shared.stats.lanes_open.fetch_add(1, Ordering::Relaxed);
+    let allocator = HugePageAllocator::of(&shared.memory);
     let receiver =
-        Receiver { shared, index: usize::from(index), count: usize::from(count) };
+        Receiver { shared, allocator, index: usize::from(index), count: usize::from(count) };
     let served = receiver.run(&mut state, lane);
     // A broken lane is the source's to open again.
     if let Err(failure) = served
@@ -50,6 +51,7 @@ pub(crate) fn serve(shared: &Arc<Shared>, lane: Lane, index: u16, count: u16) {
 
 struct Receiver<'a> {
     shared: &'a Arc<Shared>,
+    allocator: Option<HugePageAllocator>,
     index: usize,
     count: usize,
 }
@@ -227,6 +229,11 @@ impl Receiver<'_> {
         let mut corrupted = Vec::new();
         #[cfg(feature = "fault-injection")]
         let bytes = self.shared.injector.decoded(chunk, &data, bytes, &mut corrupted);
+        if let (Some(allocator), Some(page)) = (&self.allocator, data.iter().next())
+            && state.table.is_zero(self.index_of(chunk, page))
+        {
+            allocator.allocate((chunk * CHUNK_PAGES + page) as u64);
+        }
         let mut numbers = [0; CHUNK_PAGES];
         let mut at = 0;
         for (first, count) in data.runs() {

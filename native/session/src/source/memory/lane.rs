@@ -265,9 +265,21 @@ impl LaneSender {
         (self.index..self.shared.dirty.chunks()).step_by(self.shared.lane_count)
     }
 
+    /// Where among its chunks this lane begins to fill an empty target. Neighbouring chunks share a
+    /// huge page there, so lanes that ran side by side would wait for the same allocation.
+    fn first_position(&self) -> usize {
+        let with_data = || {
+            let has_data = |(_, chunk): &(usize, usize)| !self.shared.dirty.get(*chunk).is_empty();
+            self.own_chunks().enumerate().filter(has_data)
+        };
+        let skipped = with_data().count() * self.index / self.shared.lane_count;
+        with_data().nth(skipped).map_or(0, |(position, _)| position)
+    }
+
     fn sweep(&mut self, writer: &mut LaneWriter, worth: Worth) -> Result<(), Stop> {
         let mut busy = Vec::new();
-        for chunk in self.own_chunks() {
+        let start = if self.sequence == 0 { self.first_position() } else { 0 };
+        for chunk in self.own_chunks().skip(start).chain(self.own_chunks().take(start)) {
             if worth == Worth::Unwritten && self.shared.known.has_reserved(chunk) {
                 continue;
             }
