@@ -40,7 +40,7 @@ impl HugePageAllocator {
         mapped.address.is_multiple_of(HUGE_PAGE_BYTES as usize).then_some(mapped)
     }
 
-    /// Allocates what a write to this page would, and changes no data. The write reports a failure.
+    /// Allocates the huge page around `page`, and changes no data. Its write reports a failure.
     pub fn allocate(&self, page: u64) {
         let (offset, huge) = (page as usize * PAGE_BYTES, HUGE_PAGE_BYTES as usize);
         self.advise(offset, PAGE_BYTES, libc::MADV_POPULATE_READ);

@@ -1,9 +1,9 @@
 //! Coordinates first-round pages that reach the target outside the memory lanes (deduplication,
 //! RDMA).
 //!
-//! A bypass takes its pages out of the dirty set, starting at the opposite end of memory from the
-//! lanes, so no lane sends them meanwhile. Each page ends up sent or dirty again, and the round
-//! continues while any is neither.
+//! A bypass takes what is still dirty out of the dirty set, starting at the end of memory, so no
+//! lane sends it meanwhile. Each page ends up sent or dirty again, and the round continues while
+//! any is neither.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};

@@ -272,7 +272,7 @@ impl LaneSender {
             let has_data = |(_, chunk): &(usize, usize)| !self.shared.dirty.get(*chunk).is_empty();
             self.own_chunks().enumerate().filter(has_data)
         };
-        let skipped = with_data().count() * self.index / self.shared.lane_count;
+        let skipped = with_data().count() * (self.index % 2) / 2;
         with_data().nth(skipped).map_or(0, |(position, _)| position)
     }
 
