@@ -48,6 +48,8 @@ fn long(lanes: u16) -> Wanted {
 fn what_any_lane_has_sent_far_away_is_not_sent_again() {
     for lanes in [1, 2] {
         let lab = twice();
+        // Or the second lane would begin at the copy, while the original is still on its way.
+        (26..48).for_each(|chunk| lab.guest.write_pages(chunk * 256, 1, 5));
         let look = finish(&lab, &begin(&lab, &long(lanes), true));
         assert!(look.wire_bytes < HALF * PAGE * 3 / 2, "{lanes} lanes: {look:?}");
     }
