@@ -7,14 +7,14 @@ export type Manual = ReadonlyMap<string, string>;
 const lists = [
   {
     path: 'limitations.md', heading: 'Limits',
-    from: /^(?!operations|design|guides\/(assist|chargeback|encryption))/,
+    from: /^(?!operations|design|guides\/(apply|assist|chargeback|editors|encryption|pools))/,
     preface: '# Limitations\n\nEach heading leads to the page that explains the subject. See also '
       + 'the [limitations of clusters and storage](cluster-limitations.md), the '
       + '[known issues](known-issues.md), and [what has not been run](not-run.md).',
   },
   {
     path: 'cluster-limitations.md', heading: 'Limits',
-    from: /^(operations|design|guides\/(assist|chargeback|encryption))/,
+    from: /^(operations|design|guides\/(apply|assist|chargeback|editors|encryption|pools))/,
     preface: '# Limitations of clusters and storage\n\n'
       + 'Those of VMs, migration and recovery are in [another list](limitations.md).',
   },
