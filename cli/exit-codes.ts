@@ -34,7 +34,8 @@ export const exitCodeMeanings: Readonly<Record<ExitCode, string>> = {
   6: 'Temporal, the ledger, a host or the enrolment endpoint is unreachable',
   7: 'the certificate does not allow it, is revoked or expired',
   8: 'the step failed and the VM is not running: action is needed',
-  9: '`status` only: all parts are up, but something that it names needs attention',
+  9: '`status`: all parts are up, but something that it names needs attention; `diff` and '
+    + '`drift`: there are differences',
   130: 'interrupted while watching; the operation continues',
 };
 

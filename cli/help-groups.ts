@@ -5,6 +5,7 @@ const groups = {
   'Set up:': 'init join join-token services upgrade doctor demo completion',
   'Run VMs:': 'vm image template function schedule',
   'Move VMs:': 'migrate migration evacuation place rebalance cloud',
+  'Keep the cluster in files:': 'export diff apply drift',
   'Back up and restore:': 'repository retention protect unprotect backup points restore files',
   'Recover from a failure:': 'incident experiment drill recover handover failover site dns',
   'See what is happening:': 'status why owner task events email report price budget model',

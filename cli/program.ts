@@ -17,6 +17,7 @@ import { addSessionCommands } from './commands/api/session.ts';
 import { addProposalCommands } from './commands/api/proposal.ts';
 import { addTaskCommands } from './commands/api/task.ts';
 import { addTokenCommands } from './commands/api/token.ts';
+import { addApplyCommands } from './commands/apply/apply.ts';
 import { addBackupCommands } from './commands/backup.ts';
 import { addCertCommands } from './commands/cert.ts';
 import { addChildCommands, childPrograms } from './commands/children.ts';
@@ -138,6 +139,7 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
   addEdgeCommands(program, context);
   addVmCommands(program, context);
   addImageCommands(program, context);
+  addApplyCommands(program, context);
   addMigrateCommand(context);
   addMigrationCommands(program, context);
   addEvacuationCommands(program, context);

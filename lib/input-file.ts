@@ -8,7 +8,7 @@ import { homedir } from 'node:os';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
 import { getNodeValue, parseTree, printParseErrorCode } from 'jsonc-parser';
 import type { Node as JsonNode, ParseError } from 'jsonc-parser';
-import { isScalar, parseDocument, visit } from 'yaml';
+import { isScalar, parseDocument, visit, type Document } from 'yaml';
 import type { z } from 'zod';
 import { CodedError } from '../contracts/failures.ts';
 import { checkInput } from '../contracts/input/problems.ts';
@@ -36,7 +36,7 @@ const invalid = (file: string, problem: string, cause?: unknown): CodedError =>
 
 /** Reads one byte past the limit, so that pipes and devices are bounded as well. */
 function readBounded(file: string, bytesMax: number): Buffer {
-  const buffer = Buffer.alloc(bytesMax + 1);
+  const buffer = Buffer.allocUnsafe(bytesMax + 1);
   // Standard input may be a socket, which cannot be opened again.
   const descriptor = file === '/dev/stdin' ? 0 : openSync(file, 'r');
   try {
@@ -51,7 +51,9 @@ function readBounded(file: string, bytesMax: number): Buffer {
 }
 
 /** Returns the text of a UTF-8 file within the limit, without its byte order mark. */
-export function readInputText(file: string, { bytesMax } = usualLimits): string {
+export function readInputText(
+  file: string, { bytesMax }: Pick<FileLimits, 'bytesMax'> & Partial<FileLimits> = usualLimits,
+): string {
   let bytes: Buffer;
   try {
     bytes = readBounded(file, bytesMax);
@@ -74,7 +76,7 @@ export function readInputText(file: string, { bytesMax } = usualLimits): string 
   }
 }
 
-class SyntaxProblem extends Error {
+export class SyntaxProblem extends Error {
   readonly offset: number;
 
   constructor(message: string, offset: number) {
@@ -96,7 +98,8 @@ function refuseDuplicateKeys({ type, children = [] }: JsonNode): void {
   }
 }
 
-function parseJson(text: string): unknown {
+/** Undefined for a text without a value. */
+export function jsonTreeOf(text: string): JsonNode | undefined {
   const errors: ParseError[] = [];
   const tree = parseTree(text, errors, { allowTrailingComma: true, allowEmptyContent: true });
   const [first] = errors;
@@ -104,15 +107,21 @@ function parseJson(text: string): unknown {
     const reason = printParseErrorCode(first.error).replace(/\B[A-Z]/g, ' $&').toLowerCase();
     throw new SyntaxProblem(`not JSON: ${reason}`, first.offset);
   }
-  if (tree === undefined) return null;
-  refuseDuplicateKeys(tree);
-  return getNodeValue(tree);
+  if (tree !== undefined) refuseDuplicateKeys(tree);
+  return tree;
+}
+
+function parseJson(text: string): unknown {
+  const tree = jsonTreeOf(text);
+  return tree === undefined ? null : getNodeValue(tree);
 }
 
 /** The core schema keeps `no` and 52:54:00:12:34:56 as text, even under a %YAML 1.1 directive. */
-function parseYaml(text: string, maxAliasCount: number): unknown {
-  const document = parseDocument(text, {
-    schema: 'core', merge: true, prettyErrors: false, uniqueKeys: false, stringKeys: true });
+export const yamlOptions =
+  { schema: 'core', merge: true, prettyErrors: false, uniqueKeys: false, stringKeys: true };
+
+/** Throws a SyntaxProblem for the first error or ambiguity. */
+export function checkYaml(document: Document): void {
   const [first] = [...document.errors, ...document.warnings];
   if (first !== undefined) {
     const reason = first.code === 'MULTIPLE_DOCS' ? 'only one document is allowed'
@@ -133,6 +142,11 @@ function parseYaml(text: string, maxAliasCount: number): unknown {
         + 'remove the zero, or use quotes if it is text', range?.[0] ?? 0);
     },
   });
+}
+
+function parseYaml(text: string, maxAliasCount: number): unknown {
+  const document = parseDocument(text, yamlOptions);
+  checkYaml(document);
   // Rejects alias bombs, and aliases that contain themselves (JSON has no cycles).
   return JSON.parse(JSON.stringify(document.toJS({ maxAliasCount }) ?? null));
 }
@@ -144,6 +158,9 @@ const pasteMistakes: readonly (readonly [RegExp, string])[] = [
   [/^```/, ' (remove the Markdown fence)'],
 ];
 
+export const pasteHint = (line: string): string =>
+  pasteMistakes.find(([pattern]) => pattern.test(line))?.[1] ?? '';
+
 /** Anything else is read as YAML. */
 export const looksLikeJson = (text: string): boolean => /^\s*(\/[/*]|\{\s*["/}])/.test(text);
 
@@ -154,8 +171,7 @@ function parseText(text: string, file: string, limits: FileLimits): unknown {
   } catch (error) {
     if (error instanceof SyntaxProblem) {
       const line = text.slice(0, error.offset).split('\n').length;
-      const content = text.split('\n')[line - 1] ?? '';
-      const [, hint = ''] = pasteMistakes.find(([pattern]) => pattern.test(content)) ?? [];
+      const hint = pasteHint(text.split('\n')[line - 1] ?? '');
       throw invalid(file, `line ${line}: ${error.message}${hint}`);
     }
     throw invalid(file, `not YAML or JSON: ${(error as Error).message.split('\n')[0]}`);

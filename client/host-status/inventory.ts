@@ -84,6 +84,14 @@ export async function readImages(context: ClientContext): Promise<HostImages> {
   return { images, notes: notes.toSorted() };
 }
 
+/** Otherwise a VM's host would decide which of the two it gets. */
+export async function refuseTakenImage(context: ClientContext, name: string): Promise<void> {
+  const taken = (await readImages(context)).images.find((one) => one.name === name);
+  if (taken === undefined) return;
+  throw new CodedError('input/invalid',
+    `${name} exists on ${taken.host}; choose another name, or delete it from every host`);
+}
+
 /** Returns the paused connection, on which an upload's bytes follow. */
 export async function changeImageOn(
   context: ClientContext, host: string, request: ImageRequest,

@@ -21,6 +21,7 @@ export const scheduleFields = {
     (value: Duration, option) => readSeconds(value, option, catchUpMsMin),
     { argument: 'time', help: 'make up a firing that Temporal missed only this long' }), '60s'),
   paused: kinds.toggle('create it paused'),
+  update: kinds.toggle('if the schedule exists, replace its settings and keep its firings'),
 };
 
 function readName(text: string): string {
@@ -68,5 +69,5 @@ export const scheduleOf = (
   { optionName }: ClientContext, given: Values<typeof scheduleFields>, defaultName: string,
 ): Omit<NewSchedule, 'action' | 'input'> => ({
   name: readName(given.name ?? defaultName), when: readWhen(given, optionName),
-  catchUpMs: given.catchUp, paused: given.paused === true,
+  catchUpMs: given.catchUp, paused: given.paused === true, update: given.update === true,
 });

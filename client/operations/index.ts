@@ -1,5 +1,6 @@
 /** Every operation, under the name that it has in the client, in OpenAPI and in policies. */
 export * from './access.ts';
+export * from './apply/apply.ts';
 export * from './assistants/proposals.ts';
 export * from './chargeback/chargeback.ts';
 export * from './clouds.ts';

@@ -1,5 +1,7 @@
 /** NovaCron's schedules as Temporal Schedules. schedule-records.ts keeps them in the ledger. */
-import type { Client, ScheduleDescription, ScheduleSpec } from '@temporalio/client';
+import type {
+  Client, ScheduleDescription, ScheduleOptions, ScheduleSpec,
+} from '@temporalio/client';
 import { CodedError, type FailureReport } from '../../contracts/failures.ts';
 import { controlTaskQueue } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
@@ -61,6 +63,8 @@ export interface NewSchedule {
   /** Firings find their VM by its name; this tells when another VM has taken it. */
   readonly madeFor?: { readonly vm: string; readonly createdAtMs: number } | undefined;
   readonly paused: boolean;
+  /** Replaces a schedule of the same name, action and VM. */
+  readonly update?: boolean;
 }
 
 /** Temporal starts a triggered workflow within a second. */
@@ -105,12 +109,16 @@ export class TemporalSchedules {
     this.#uiUrl = uiUrl;
   }
 
-  /** Returns null also for NovaCron's own sweep and for schedules of other applications. */
-  async find(name: string, firingCountMax: number): Promise<Schedule | null> {
-    const found = await this.#client.schedule.getHandle(name).describe().catch((error: unknown) => {
+  describe(name: string): Promise<ScheduleDescription | null> {
+    return this.#client.schedule.getHandle(name).describe().catch((error: unknown) => {
       if (isTemporalError(error, 'ScheduleNotFoundError')) return null;
       throw error;
     });
+  }
+
+  /** Returns null also for NovaCron's own sweep and for schedules of other applications. */
+  async find(name: string, firingCountMax: number): Promise<Schedule | null> {
+    const found = await this.describe(name);
     const action = actionOfWorkflow(found?.action.workflowType);
     if (found === null || action === undefined) return null;
     const { info, spec, state, action: { args } } = found;
@@ -154,7 +162,13 @@ export class TemporalSchedules {
     const { name, action, input, when, catchUpMs, paused, madeFor } = wanted;
     await requireSearchAttributes(this.#client);
     const { workflowType, summary } = scheduledActions[action];
-    const handle = await this.#client.schedule.create({
+    const handle = this.#client.schedule.getHandle(name);
+    const old = wanted.update ? await this.describe(name) : null;
+    const { vm } = { ...old?.action.args?.[0] as NewSchedule['input'] };
+    if (old !== null && (old.action.workflowType !== workflowType || vm !== input['vm'])) {
+      throw new CodedError('schedule/exists', `${name}, with another action or VM`);
+    }
+    const options = {
       scheduleId: name, spec: specOf(when), state: { paused }, ...madeFor && { memo: { madeFor } },
       policies: { overlap: 'SKIP', catchupWindow: catchUpMs },
       action: {
@@ -162,7 +176,10 @@ export class TemporalSchedules {
         taskQueue: controlTaskQueue, workflowTaskTimeout: timing.workflowTaskTimeoutMs,
         ...describeRun(workflowType, input), staticSummary: summary(input),
       },
-    }).catch((error: unknown) => {
+    } satisfies ScheduleOptions;
+    const storing =
+      old === null ? this.#client.schedule.create(options) : handle.update(() => options);
+    await storing.catch((error: unknown) => {
       if (isTemporalError(error, 'ScheduleAlreadyRunning')) {
         throw new CodedError('schedule/exists', name);
       }
@@ -173,7 +190,7 @@ export class TemporalSchedules {
     });
     const schedule = await this.get(name);
     if (schedule.nextAtMs.length === 0) {
-      await handle.delete();
+      await (old === null ? handle.delete() : handle.update(() => old));
       throw new CodedError('input/invalid',
         `${schedule.when} matches no date and would never fire`);
     }

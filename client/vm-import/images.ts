@@ -68,7 +68,14 @@ export async function listImagesIn(directories: readonly string[]): Promise<read
   return images;
 }
 
-/** Errors leave out the URL's query, which may hold a token. */
+/** Leaves out the URL's query, which may hold a token. */
+export function downloadFailure(url: URL, error: unknown): CodedError {
+  if (error instanceof CodedError) return error;
+  const { message } = ((error as Error).cause ?? error) as Error;
+  return new CodedError('vm/image-refused',
+    `${url.origin}${url.pathname}: ${message.replace(/https?:\S+/g, 'the URL')}`);
+}
+
 async function download(
   url: URL, path: string, signal: AbortSignal, onProgress?: (bytes: number) => void,
 ): Promise<void> {
@@ -83,10 +90,7 @@ async function download(
       }
     })(), path, signal);
   } catch (error) {
-    if (error instanceof CodedError) throw error;
-    const { message } = ((error as Error).cause ?? error) as Error;
-    throw new CodedError('vm/image-refused',
-      `${url.origin}${url.pathname}: ${message.replace(/https?:\S+/g, 'the URL')}`);
+    throw downloadFailure(url, error);
   }
 }
 

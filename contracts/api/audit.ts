@@ -52,7 +52,7 @@ export type AuditHead = z.infer<typeof auditHead>;
 export const isEvent = ({ outcome }: AuditRecord): boolean =>
   outcome === 'succeeded' || outcome === 'failed' || outcome === 'cancelled';
 
-const secretField = /token|secret|password|userdata|^(module|env|input|set|args?)$/i;
+const secretField = /token|secret|password|userdata|^(module|env|input|set|args?|resume)$/i;
 /** Nested fields and labels whose values are hidden. A kernel's command line can hold a key. */
 export const secretPath = /token|secret|passw|key|credential|userdata|commandline/i;
 export const hidden = '(hidden)';
@@ -62,8 +62,8 @@ const valueLengthMax = 200;
 /** A request is recorded before it is checked, so it must not make its record large. */
 const editLengthMax = 1_000;
 
-const shortened = (value: string): string =>
-  value.slice(0, 2_000).replace(/\/\/[^/@]*@/, '//').slice(0, valueLengthMax);
+const shortened = (value: string): string => value.slice(0, 2_000)
+  .replace(/\/\/[^/@]*@/, '//').replace(/^(https?:[^?]*)\?.*/is, '$1').slice(0, valueLengthMax);
 
 /** The values of a nested object by their dotted paths. A list of plain values is one value. */
 function leavesOf(value: unknown, path = ''): [string, string][] {

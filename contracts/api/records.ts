@@ -20,6 +20,9 @@ export const recordKinds = {
   login: ofApi(20_000),
   'sign-out': ofApi(20_000),
   proposal: ofApi(10_000),
+  /** By `KIND/NAME`: the document that `apply` has used last, without its secrets. */
+  applied: ofApi(50_000),
+  'site-role': ofApi(1),
   'idempotency-key': ofApi(50_000),
   revocation: { roles: ['operator', 'control'], countMax: 20_000 },
   'used-join-token': { roles: ['control'], countMax: 20_000 },

@@ -69,10 +69,14 @@ export interface EditHostActivities {
 }
 
 const editable = new RegExp(`^(${[
-  'memory', 'vcpuCount', 'cpuModel', 'machineType', 'guestAgent', ...Object.keys(machineHardware),
+  'memory(Bytes)?', 'vcpuCount', 'cpuModel', 'machineType', 'guestAgent',
+  ...Object.keys(machineHardware),
   'names', 'cpuTopology\\.\\w+', 'boot\\.(order|commandLine)', '(disks|nics)\\.\\w+(\\.\\w+){0,2}',
   '(health|firewall)(\\.\\w+)?',
 ].join('|')})$`);
+
+export const isEditable = (path: string): boolean =>
+  editable.test(path) && !/__|\.name$/.test(path);
 
 const invalid = (path: string, why: string): CodedError =>
   new CodedError('input/invalid', `${path}: ${why}`);
@@ -101,7 +105,7 @@ export function editedRequest(spec: VmSpec, changes: SpecChanges): VmRequest {
   const touches = (key: string): boolean => Object.keys(changes).some((one) => one.startsWith(key));
   for (const [given, value] of Object.entries(changes)) {
     const path = given.replace(/^memoryBytes$/, 'memory');
-    if (!editable.test(path) || /__|\.name$/.test(path)) {
+    if (!isEditable(path)) {
       throw invalid(given, 'not a field that can be edited (docs/guides/change-vms.md)');
     }
     const keys = path.replace(/^memory$|\.size$/, '$&Bytes').split('.');

@@ -20,10 +20,10 @@ export const specVersionCountMax = 20;
 
 type Group = Readonly<Record<string, unknown>>;
 
-const isGroup = (value: unknown): value is Group =>
+export const isGroup = (value: unknown): value is Group =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
 
-function differences(field: string, from: unknown = null, to: unknown = null): SpecChange[] {
+export function differences(field: string, from: unknown = null, to: unknown = null): SpecChange[] {
   if (!isGroup(from) || !isGroup(to)) {
     return JSON.stringify(from) === JSON.stringify(to) ? [] : [{ field, from, to }];
   }

@@ -7,7 +7,7 @@ import { CodedError } from '../failures.ts';
 
 const problemCountMax = 20;
 const valueLengthMax = 80;
-const secretField = /(key|keys|secret|token|password|credentials|userdata)$/i;
+const secretField = /(key|keys|secret|token|password|credentials|userdata|commandline)$/i;
 
 const typeNames: Readonly<Record<string, string>> = {
   string: 'text (put numbers in quotes)', boolean: 'true or false', int: 'a whole number',
@@ -56,6 +56,8 @@ function shown(value: unknown, path: readonly PropertyKey[]): string {
   if (Array.isArray(value)) return `found a list of ${value.length}`;
   if (typeof value === 'object' && value !== null) return 'found a group of keys';
   if (path.some((key) => secretField.test(String(key)))) return 'not valid';
+  // A URL can hold a password or a signature.
+  if (/:\/\/.*[@?]/.test(String(value).slice(0, 1_000))) return 'not valid';
   return `found ${visible(typeof value === 'string' ? JSON.stringify(value) : String(value))}`;
 }
 
@@ -63,24 +65,36 @@ function shown(value: unknown, path: readonly PropertyKey[]): string {
 type FieldName = (path: readonly PropertyKey[]) => string | undefined;
 
 /** Problems are worded on demand, because hostile input has far more than are shown. */
-type Problem = () => string;
+export interface Problem {
+  readonly path: readonly PropertyKey[];
+  readonly text: () => string;
+}
 
 function problemsOf(issue: z.core.$ZodIssue, input: unknown, fieldName?: FieldName): Problem[] {
   const { path } = issue;
   const at = (): string => (path.length === 0 ? '' : `${fieldName?.(path) ?? path.join('.')}: `);
   if (issue.code === 'unrecognized_keys') {
-    return issue.keys.map((key) => () =>
-      `${at()}unknown field ${visible(key)}: remove it or correct its name`);
+    return issue.keys.map((key) => ({ path: [...path, key],
+      text: () => `${at()}unknown field ${visible(key)}: remove it or correct its name` }));
   }
   if (issue.code === 'custom' && issue.params?.['isSentence'] === true) {
-    return [() => at() + issue.message];
+    return [{ path, text: () => at() + issue.message }];
   }
   // An alternative whose problems are all inside the value is the one that the user meant.
   const meant = issue.code === 'invalid_union' ? issue.errors.find((issues) =>
     issues.every((inner) => inner.path.length > 0 || inner.code === 'unrecognized_keys')) : null;
   return meant?.flatMap((inner) =>
     problemsOf({ ...inner, path: [...path, ...inner.path] }, input, fieldName))
-    ?? [() => `${at()}${shown(valueAt(input, path), path)}, expected ${issue.message}`];
+    ?? [{ path,
+      text: () => `${at()}${shown(valueAt(input, path), path)}, expected ${issue.message}` }];
+}
+
+export function tryInput<S extends z.ZodType>(
+  schema: S, value: unknown, fieldName?: FieldName,
+): { readonly data: z.infer<S> } | { readonly problems: readonly Problem[] } {
+  const parsed = schema.safeParse(value, { error: defaultExpectation });
+  return parsed.success ? { data: parsed.data }
+    : { problems: parsed.error.issues.flatMap((issue) => problemsOf(issue, value, fieldName)) };
 }
 
 /** Returns the parsed value, or throws `input/invalid` with `source` and every problem. */
@@ -90,13 +104,12 @@ export function checkInput<S extends z.ZodType>(
     readonly fieldName?: FieldName;
   },
 ): z.infer<S> {
-  const parsed = schema.safeParse(value, { error: defaultExpectation });
-  if (parsed.success) return parsed.data;
-  const problems = parsed.error.issues.flatMap((issue) => problemsOf(issue, value, fieldName));
+  const parsed = tryInput(schema, value, fieldName);
+  if ('data' in parsed) return parsed.data;
   const worded = new Set<string>();
   let more = 0;
-  for (const problem of problems) {
-    if (worded.size < problemCountMax) worded.add(problem());
+  for (const problem of parsed.problems) {
+    if (worded.size < problemCountMax) worded.add(problem.text());
     else more += 1;
   }
   throw new CodedError('input/invalid',

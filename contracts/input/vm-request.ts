@@ -20,8 +20,9 @@ import {
 import { addProblem, checkInput } from './problems.ts';
 
 type Context = z.core.$RefinementCtx;
+type ImageField = z.ZodType<string, string>;
 
-const imagePath = z.string(
+export const imagePath = z.string(
   "an absolute path on the host of letters, digits, '.', '_', '-' and '/', "
   + 'e.g. /var/lib/novacron/images/debian.qcow2',
 ).max(limits.pathLengthMax).regex(/^\/[A-Za-z0-9._/-]+$/)
@@ -55,14 +56,14 @@ const sharedVolume = z.strictObject({
   }),
 });
 
-const disk = z.strictObject({
+const diskWith = (image: ImageField) => z.strictObject({
   name: optional(textField(/^[a-z][a-z0-9]{0,15}$/,
     '1 to 16 of a-z and 0-9, starting with a letter, e.g. root')),
   format: optional(z.enum(['raw', 'qcow2'],
     '"raw" or "qcow2": the format of the new disk, to which a source image is converted')),
   size: diskSize.optional(),
   sizeBytes: diskSize.optional(),
-  sourceImage: imagePath.nullable().default(null),
+  sourceImage: image.nullable().default(null),
   volume: z.union([z.literal('local'), sharedVolume],
     `"local" or a shared volume. ${unfenced}`).default('local'),
   ...diskHardwareRequest,
@@ -82,6 +83,7 @@ const disk = z.strictObject({
 }).transform(({ size, sizeBytes, ...rest }) => ({
   ...rest, sizeBytes: sizeBytes ?? size, ...(rest.cdrom && { bus: rest.bus ?? 'sata' }),
 }));
+const disk = diskWith(imagePath);
 
 /** Unspecified, loopback, multicast and reserved addresses. */
 const notOfHosts = /^(0|127|22[4-9]|2[3-5]\d)\.|^(::1?\/|ff[0-9a-f]{2}:)/i;
@@ -123,9 +125,17 @@ const diskBoot = z.strictObject({
   cloudInitNetwork: z.boolean().optional(),
   ...bootHardwareRequest,
 });
-const boot = z.preprocess((value = {}) => (typeof value === 'object' && value !== null
-  ? { kind: 'kernel' in value ? 'kernel' : 'disk', ...value } : value),
-z.discriminatedUnion('kind', [kernelBoot, diskBoot]));
+const bootWith = (image: ImageField) => z.preprocess((value = {}) => (typeof value === 'object'
+  && value !== null ? { kind: 'kernel' in value ? 'kernel' : 'disk', ...value } : value),
+z.discriminatedUnion('kind', [
+  kernelBoot.extend({ kernel: image, initrd: image.nullable().default(null) }), diskBoot,
+]));
+
+/** The fields that name images, for a format that has other forms than a path. */
+export const fieldsWithImages = (image: ImageField) => ({
+  image: image.optional(), disks: z.array(diskWith(image)).max(limits.diskCountMax).optional(),
+  boot: bootWith(image).prefault({}),
+});
 
 const fields = z.strictObject({
   $schema: z.string().optional(),
@@ -144,7 +154,7 @@ const fields = z.strictObject({
   image: imagePath.optional(),
   disks: z.array(disk).max(limits.diskCountMax).optional(),
   nics: z.array(nic).max(limits.nicCountMax).optional(),
-  boot: boot.prefault({}),
+  boot: bootWith(imagePath).prefault({}),
   failover: z.enum(['none', 'automatic']).default('none'),
   labels: optional(labelsField),
   placement: optional(placementField),

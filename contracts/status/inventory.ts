@@ -58,3 +58,6 @@ export const imageUpload = z.strictObject({
   checksum: textField(checksumPattern, 'a SHA-256 or SHA-512 in hexadecimal').optional(),
 });
 export type ImageUpload = z.infer<typeof imageUpload>;
+
+export const imageUrl = textField(/^https?:\/\/[^\s/@]+\/\S{1,4000}$/,
+  'an http or https URL without a user or password');

@@ -28,6 +28,7 @@ const sources: readonly (readonly [title: string, source: string, name: string])
   ['Ledger: the cluster', 'runners/metrics/cluster-metrics.ts', 'registerClusterMetrics'],
   ['API server', 'runners/api/request-metrics.ts', 'registerRequestMetrics'],
   ['API server: cost', 'runners/api/chargeback/cost-metrics.ts', 'registerCostMetrics'],
+  ['API server: drift', 'runners/api/apply/drift-metrics.ts', 'registerDriftMetrics'],
   ['Site replica', 'runners/site/site-metrics.ts', 'registerSiteMetrics'],
 ];
 

@@ -300,6 +300,25 @@ tests:
       - expr: 'count(ALERTS{alertname="NovaCronSiteByzantine", alertstate="firing"})'
         eval_time: 11m
         exp_samples: [{value: 1}]
+  - name: NovaCronDrift
+    interval: 1m
+    input_series:
+      - {series: 'novacron_drift{kind="VM", object="db", field="memory", actor="ann", instance="h1"}', values: 1x39}
+      - {series: 'novacron_drift{kind="VM", object="db", field="memory", actor="ann", instance="h2"}', values: 1x39}
+    alert_rule_test: [{alertname: NovaCronDrift, eval_time: 29m}, {alertname: NovaCronDrift, eval_time: 50m}]
+    promql_expr_test:
+      - expr: 'count by (field, actor) (ALERTS{alertname="NovaCronDrift", alertstate="firing"})'
+        eval_time: 31m
+        exp_samples: [{labels: '{field="memory", actor="ann"}', value: 1}]
+  - name: NovaCronDriftNotChecked
+    interval: 1m
+    input_series:
+      - {series: novacron_drift_age_seconds, values: 0+60x199}
+    alert_rule_test: [{alertname: NovaCronDriftNotChecked, eval_time: 3h}]
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="NovaCronDriftNotChecked", alertstate="firing"})'
+        eval_time: 3h10m
+        exp_samples: [{value: 1}]
   - name: NovaCronBudgetExceeded
     interval: 1m
     input_series:

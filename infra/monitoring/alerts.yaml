@@ -241,6 +241,22 @@ groups:
         annotations:
           summary: Site {{ $labels.site }} is proven Byzantine
           runbook: docs/operations/alerts.md#novacronsitebyzantine
+      - alert: NovaCronDrift
+        expr: max by (kind, object, field, actor) (novacron_drift) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.field }} of {{ $labels.kind }}/{{ $labels.object }} differs from the last apply
+            (changed by {{ $labels.actor }})
+          runbook: docs/operations/alerts.md#novacrondrift
+      - alert: NovaCronDriftNotChecked
+        expr: novacron_drift_age_seconds > 3 * 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The API server {{ $labels.instance }} has not looked for drift for three hours
+          runbook: docs/operations/alerts.md#novacrondriftnotchecked
       - alert: NovaCronBudgetExceeded
         expr: max by (project) (novacron_project_cost) > max by (project) (novacron_project_budget)
         for: 5m

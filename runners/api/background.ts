@@ -1,6 +1,7 @@
 /** The server's recurring work. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { followRevocations } from '../../client/ledger/revocation-feed.ts';
+import { compareIfDue } from './apply/drift-metrics.ts';
 import { webhookSenders } from './audit/webhooks.ts';
 import { workflowEndCollector } from './audit/workflow-ends.ts';
 import { recordMissedRpos } from './email/missed-rpos.ts';
@@ -27,6 +28,7 @@ export async function startBackground(services: Services): Promise<() => void> {
   void repeat('recording missed RPOs', 60_000, () => recordMissedRpos(services));
   void repeat('sampling usage', 10_000, () => services.usage.sample());
   void repeat('sending e-mail', 5_000, () => mailFailures(services));
+  void repeat('looking for drift', 5_000, () => compareIfDue(services));
   void state.sync().catch(() => undefined);
   void repeat('reading the ledger', sharedTiming.syncEveryMs, () => state.sync());
   void repeat('revoking ended logins', 1_000, () => services.logins.revokeEnded());

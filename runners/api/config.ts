@@ -53,6 +53,8 @@ export const apiConfig = z.strictObject({
   /** The address that browsers use, if a proxy is in front. */
   publicUrl: z.url({ protocol: /^https?$/, error: 'a URL, e.g. https://vms.example.net' })
     .nullable().default(null),
+  /** How often the cluster is compared with what was applied, for `metrics`. */
+  driftEveryMs: durationField(5_000, 3_600_000, '10min').default(600_000),
   /** Addresses or networks of proxies whose `X-Forwarded-For` names the caller. */
   trustedProxies: z.array(z.string('an IP address or a network, e.g. 192.0.2.5 or 192.0.2.0/28')
     .refine((text) => addressOrNetwork.safeParse(text).success)).max(1_000).default([]),

@@ -11,6 +11,7 @@ import type { Hono } from 'hono';
 import { watchCertificate } from '../../lib/pki/tls.ts';
 import { createMetrics, serveTelemetry } from '../telemetry.ts';
 import { createApp } from './app.ts';
+import { registerDriftMetrics } from './apply/drift-metrics.ts';
 import { proposeAction } from './assistants/propose.ts';
 import { trailsOf } from './audit/request-trail.ts';
 import { startBackground } from './background.ts';
@@ -85,6 +86,7 @@ export async function serveApi(parts: ServiceParts): Promise<ApiServer> {
   }
   const registry = config.metrics && createMetrics({ process: 'api', name: 'api' });
   if (registry) registerCostMetrics(registry, services);
+  if (registry) registerDriftMetrics(registry, services);
   const app = createApp(services, operations, registry && registerRequestMetrics(registry));
   const metrics = config.metrics && registry
     && await serveTelemetry({ ...config.metrics, registry, checks: {}, logger: parts.log });
@@ -103,6 +105,7 @@ export async function serveApi(parts: ServiceParts): Promise<ApiServer> {
     close: async () => {
       stopBackground();
       services.consoles.close();
+      services.imageDownloads.close();
       await services.openPoints.close();
       await Promise.all([main, web, ui, metrics].map(async (one) => one?.close()));
       await Promise.all([services.state.close(), services.audit.close(), services.usage.close()]);

@@ -5,6 +5,9 @@ import type { Backend } from '../../client/backend.ts';
 import { readInputText } from '../../lib/input-file.ts';
 import { openRevocationList } from '../../lib/pki/revocation.ts';
 import type { RevocationList } from '../../lib/pki/revocation.ts';
+import { Authors } from './apply/authors.ts';
+import type { DriftWatch } from './apply/drift.ts';
+import { ImageDownloads } from './apply/image-downloads.ts';
 import { openSharedStore } from './audit/database/shared-log.ts';
 import { openFileStore, type AuditStore } from './audit/store.ts';
 import type { Tracing } from '../metrics/otlp-tracing.ts';
@@ -41,6 +44,8 @@ export interface Services extends ServiceParts, AuditStore {
   readonly consoles: Consoles;
   readonly openPoints: OpenPoints;
   readonly shared: SharedRead;
+  readonly drift: DriftWatch;
+  readonly imageDownloads: ImageDownloads;
   readonly limits: CallerLimits;
   readonly usage: UsageRecord;
 }
@@ -60,6 +65,8 @@ export async function openServices(
   const logins = new Logins({ ...parts, state, tokens });
   return {
     ...parts, shared: sharedReads(parts.now),
+    drift: { authors: new Authors(audit), latest: null, comparedAtMs: parts.now(), dueAtMs: 0 },
+    imageDownloads: new ImageDownloads(),
     limits: new CallerLimits(parts.config, parts.now),
     audit, positions, tokens, logins, state, revoked,
     identities: new Identities({ ...parts, audit, state, tokens, logins, caPath, revoked }),

@@ -21,8 +21,16 @@ import { unitEnvironment } from '../../unit-environment.ts';
 const address = '127.0.0.1';
 const endpoint = async () => ({ address, port: await freePort() });
 
-type Process = 'temporal' | 'ledger' | 'control';
+type Process = 'temporal' | 'ledger' | 'control' | 'api';
 export type ControlPlane = Awaited<ReturnType<typeof startControlPlane>>;
+
+/** Its resident memory now, and the most that it has had. */
+function memoryOf(pid: number | undefined) {
+  const status = readFileSync(`/proc/${pid}/status`, 'utf8');
+  const bytesOf = (field: string): number =>
+    1_024 * Number(new RegExp(`${field}:\\s*(\\d+)`).exec(status)?.[1]);
+  return { residentBytes: bytesOf('VmRSS'), peakBytes: bytesOf('VmHWM') };
+}
 
 /** Everything that it starts or writes goes with `stack`. */
 export async function startControlPlane(stack: AsyncDisposableStack) {
@@ -72,19 +80,19 @@ export async function startControlPlane(stack: AsyncDisposableStack) {
 
   const connect = (tls: LedgerConnection['tls']) => stack.adopt(
     connectLedger({ ...listen, tls, revoked, requestTimeoutMs: 30_000 }), (one) => one.close());
+  const operatorConfig = {
+    ...keys, tls: operator, hosts: {}, certificatesDir: dir,
+    temporal: { ...temporalFor(operator), uiUrl: null },
+  };
+  const startApi = async (): Promise<void> => {
+    const at = `${address}:${await freePort()}`;
+    await start('api', ['runners/api/main.ts'], { stateDir: 'api', listen: at,
+      operatorConfigPath: write('operator', { ...operatorConfig, api: { url: `http://${at}` } }) });
+  };
   return {
-    issue, connect, temporalFor, payloadKeysPath, ledgerDir, control: connect(control),
-    operator: connect(operator),
-    operatorConfigPath: write('operator', {
-      ...keys, tls: operator, hosts: {}, certificatesDir: dir,
-      temporal: { ...temporalFor(operator), uiUrl: null },
-    }),
-    /** Its resident memory now, and the most that it has had. */
-    memoryOf(name: Process) {
-      const status = readFileSync(`/proc/${pids.get(name)}/status`, 'utf8');
-      const bytesOf = (field: string): number =>
-        1_024 * Number(new RegExp(`${field}:\\s*(\\d+)`).exec(status)?.[1]);
-      return { residentBytes: bytesOf('VmRSS'), peakBytes: bytesOf('VmHWM') };
-    },
+    dir, startApi, issue, connect, temporalFor, payloadKeysPath, ledgerDir,
+    control: connect(control), operator: connect(operator),
+    operatorConfigPath: write('operator', operatorConfig),
+    memoryOf: (name: Process) => memoryOf(pids.get(name)),
   };
 }

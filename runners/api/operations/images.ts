@@ -3,19 +3,10 @@ import { randomUUID } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { z } from 'zod';
 import { lastReplyToUpload } from '../../../client/host-socket.ts';
-import { changeImageOn, readImages } from '../../../client/host-status/inventory.ts';
+import { changeImageOn, refuseTakenImage } from '../../../client/host-status/inventory.ts';
 import { auditedFailure } from '../../../contracts/api/audit.ts';
-import { CodedError } from '../../../contracts/failures.ts';
 import { imageUpload } from '../../../contracts/status/inventory.ts';
-import { httpOperation, type Call, type LateEnd } from '../operation.ts';
-
-/** Otherwise a VM's host would decide which of the two it gets. */
-async function refuseTaken(call: Call, name: string): Promise<void> {
-  const taken = (await readImages(call)).images.find((one) => one.name === name);
-  if (taken === undefined) return;
-  throw new CodedError('input/invalid',
-    `${name} exists on ${taken.host}; choose another name, or delete it from every host`);
-}
+import { httpOperation, type LateEnd } from '../operation.ts';
 
 async function endOf(stream: Socket, host: string): Promise<LateEnd> {
   const reply = await lastReplyToUpload(stream);
@@ -32,7 +23,7 @@ export const uploadImage = httpOperation({
   summary: 'Upload an image: send it on a WebSocket to /v1/console?ticket=… within 10 s',
   cli: ['image add'], input: imageUpload.shape, output: z.object({ ticket: z.string() }),
   run: async (call, { host, ...image }) => {
-    await refuseTaken(call, image.name);
+    await refuseTakenImage(call, image.name);
     const stream = await changeImageOn(call, host, { version: 1, op: 'upload', ...image });
     call.trail.endLater(endOf(stream, host));
     const { consoles, identities } = call.services;

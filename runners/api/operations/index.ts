@@ -1,6 +1,7 @@
 /** The operation table: every definition, and the routes that exist only over HTTP. */
 import type { Definition } from '../../../client/definition.ts';
 import * as definitions from '../../../client/operations/index.ts';
+import { applyHandlers } from '../apply/handlers.ts';
 import { proposalHandlers } from '../assistants/approve.ts';
 import { handlersByDefinition, rowOfDefinition } from '../defined.ts';
 import type { Operation } from '../operation.ts';
@@ -20,7 +21,7 @@ import { vmHandlers } from './vms.ts';
 const handlers = handlersByDefinition([
   ...accessHandlers, ...auditHandlers, ...clusterHandlers, ...projectHandlers, ...recoveryHandlers,
   ...vmHandlers, ...emailHandlers, ...runHandlers, ...chargebackHandlers,
-  ...proposalHandlers(() => operations),
+  ...proposalHandlers(() => operations), ...applyHandlers(() => operations),
 ]);
 
 export const operations: readonly Operation[] = [

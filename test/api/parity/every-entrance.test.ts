@@ -16,7 +16,7 @@ afterAll(() => api.close());
 /** The recording cluster lacks what these need, so all entrances refuse their samples alike. */
 const refusals: Record<string, string> = {
   deleteBranch: 'repository/no-point', deleteSnapshot: 'repository/no-point', forgetVm: 'ownership/refused',
-  getHostResources: 'host/outdated', deleteImage: 'host/outdated',
+  getHostResources: 'host/outdated', deleteImage: 'host/outdated', downloadImage: 'vm/image-refused',
   getEdgeHost: 'host/unknown', undoRetention: 'input/invalid', upgradeRepository: 'input/invalid', testEmail: 'email/unknown',
   getProposal: 'api/unknown', approveProposal: 'api/unknown', rejectProposal: 'api/unknown',
   getIncidentAudit: 'incident/unknown', getIncident: 'incident/unknown', acknowledgeIncident: 'incident/unknown', approveIncident: 'incident/unknown',

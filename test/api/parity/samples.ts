@@ -13,7 +13,8 @@ const experiment = { name: 'loss', targets: { label: 'tier=db' }, fault: 'kill' 
 const short = { name: 'new', memory: '1G', image: '/a.qcow2' };
 const probe = { memory: '64M', disks: [] };
 const tsigKey = ' key k { algorithm hmac-sha256; secret c2VjcmV0; }; ';
-export const files: Input = { 'dns.key': tsigKey, 'plan.json': plan, 'experiment.json': experiment, 'short.json': short, 'whole.json': spec, 'probe.json': probe, 'f.wat': 'module' };
+const site = { kind: 'IncidentSettings', name: 'cluster' };
+export const files: Input = { 'dns.key': tsigKey, 'plan.json': plan, 'experiment.json': experiment, 'short.json': short, 'whole.json': spec, 'probe.json': probe, 'f.wat': 'module', 'site.json': site };
 
 /** By field. `undefined` leaves out a field that excludes another. */
 const values: Input = {
@@ -25,7 +26,7 @@ const values: Input = {
   concurrency: 3, order: 'name', window: '22:00-06:00', after: [{ vm: 'db', needs: 'db' }], fence: 'power is off',
   offered: true, limit: 5, cooldown: '1h', policy: 'balanced', grace: '5s', start: false, recovery: ['east'], restart: true,
   changes: { memory: '4G' }, discardDisks: ['data'], choice: 'cold', open: true, dryRun: true, run: 'r1', instance: 'i-1', segment: 'lab',
-  every: '1h', catchUp: '2min', paused: true, cordon: true, repository: 'offsite', members: [1, 2], wait: true,
+  every: '1h', catchUp: '2min', paused: true, update: undefined, cordon: true, repository: 'offsite', members: [1, 2], wait: true,
   set: { tier: 'db' }, remove: ['old'], placement: { policy: 'balanced' }, rpo: '10s', fencing: 'witness', group: 'shop',
   applicationConsistentEvery: '2h', force: true, from: 'offsite', until: '2h ago', branch: 'e1', point: '2027-01-05T14:30Z',
   hostDestroyed: true, deletedIn: 'aws:eu-west-1', change: 'compression=off', hosts, waves: [50, 100], soak: '1m',
@@ -46,6 +47,7 @@ export const alternatives: Record<string, Input> = {
   at: { to: 'west/h2', at: '192.0.2.1:7410' }, rdma: { rdma: true }, trustGuest: { trustGuest: true },
   cron: { cron: '@daily', timeZone: 'Europe/Berlin', every: undefined }, replace: { replace: true, as: undefined },
   server: { server: '127.0.0.1:5353', secretKey: tsigKey, hook: undefined },
+  update: { update: true },
   id: { id: 'browser-1', user: undefined },
 };
 
@@ -61,6 +63,7 @@ const labels = ({ set, remove }: Input): string => `${set ? 'tier=db' : ''} ${re
 const toHosts = { values: { to: hosts } };
 /** The command pages by itself. */
 const paged = { values: { limit: 1_000, cursor: undefined, from: undefined }, needs: ['limit'] };
+const applied = { files: [{ path: 'site.json', text: JSON.stringify(site) }], set: 'site', role: 'primary', prune: true, resume: undefined };
 const ofNow = { values: { days: undefined } };
 const offsite = { values: { name: 'offsite' } };
 const flag = { values: { name: 'compression' } };
@@ -111,6 +114,9 @@ const samples: Record<string, Sample> = {
   watchSite: { values: { probe: '127.0.0.1:7443', lossMax: '5min' } },
   setIncidentSettings: { values: { mode: 'act', budget: 3 } },
   removeDnsZone: { values: { zone: 'example.org' } },
+  diffFiles: { values: applied, words: () => 'diff site.json' }, applyFiles: { values: applied, words: () => 'apply site.json --yes' },
+  exportFiles: { values: { kind: 'RuleSet' } }, forgetApplied: { values: { target: 'other' } },
+  downloadImage: { values: { url: 'http://127.0.0.1:1/a.iso', checksum: 'a'.repeat(64) } },
   deleteImage: { values: { path: 'a.iso' } },
   cancelCreation: { values: { operation: `${btoa('create/db/r1')}.${randomUUID()}` } },
   setFlag: flag, resetFlag: flag, reportPaths: ofNow, reportAnomalies: ofNow,
