@@ -115,7 +115,7 @@ const samples: Record<string, Sample> = {
   setIncidentSettings: { values: { mode: 'act', budget: 3 } },
   removeDnsZone: { values: { zone: 'example.org' } },
   diffFiles: { values: applied, words: () => 'diff site.json' }, applyFiles: { values: applied, words: () => 'apply site.json --yes' },
-  exportFiles: { values: { kind: 'RuleSet' } }, forgetApplied: { values: { target: 'other' } },
+  exportFiles: { values: { kind: 'RuleSet' }, needs: ['kind'] }, forgetApplied: { values: { target: 'other' } },
   downloadImage: { values: { url: 'http://127.0.0.1:1/a.iso', checksum: 'a'.repeat(64) } },
   deleteImage: { values: { path: 'a.iso' } },
   cancelCreation: { values: { operation: `${btoa('create/db/r1')}.${randomUUID()}` } },
