@@ -26,6 +26,7 @@ import { addClusterCommands } from './commands/cluster.ts';
 import { addControlCommands } from './commands/control/control.ts';
 import { addCompletionCommands } from './commands/completion.ts';
 import { addDnsCommands } from './commands/dns/dns.ts';
+import { addPoolCommands } from './commands/pools/pool.ts';
 import { addFirewallCommands } from './commands/firewall/firewall.ts';
 import { addEmailCommands } from './commands/monitoring/email.ts';
 import { addUsageCommands } from './commands/monitoring/usage.ts';
@@ -154,6 +155,7 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
   addRepositoryCommands(program, context);
   addRecoverCommands(context);
   addDnsCommands(program, context);
+  addPoolCommands(program, context);
   addFirewallCommands(program, context);
   addFailoverCommand(context);
   addOwnerCommand(context);

@@ -47,6 +47,7 @@ export const workflowPurposes: Readonly<Record<string, string>> = {
   readVmLogs: 'Reads the logs of a VM',
   rebalanceVms: 'Runs the migrations that are worth their cost',
   rebootVm: 'Reboots a VM',
+  reconcilePool: 'Keeps the members of a pool healthy, current and as many as its load needs',
   recoverPart: 'Does one step of a recovery for some VMs of a large plan',
   recoverVms: 'Starts a plan\'s VMs from their recovery points',
   repair: 'Does one step of an incident\'s runbook',

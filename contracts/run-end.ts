@@ -20,6 +20,8 @@ export const readOnlyWorkflows: readonly string[] = [
   'replicationStatus', 'repositoryStatus',
   // It only starts `finishMigration`, which is audited.
   'sweepMigrations',
+  // It runs all the time, and the runs that it starts are audited.
+  'reconcilePool',
 ];
 
 export const onlyReads = (workflowType: string): boolean =>

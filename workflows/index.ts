@@ -2,6 +2,7 @@
 export { checkNames, repairNames } from './dns/repair-names.ts';
 export { checkHosts } from './experiment/check-hosts.ts';
 export { runExperiment } from './experiment/run-experiment.ts';
+export { reconcilePool } from './pools/reconcile-pool.ts';
 export { createVm } from './vm/create-vm.ts';
 export { deleteVm } from './vm/delete-vm.ts';
 export { drillOnHost } from './recovery/drill-on-host.ts';

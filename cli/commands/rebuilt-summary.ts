@@ -55,7 +55,7 @@ export const adoptedSummary = (adopted: Rebuilt): Summary => ({
   fields: { adopted: { replacedDir: adopted.replacedDir } },
   lines: [
     '', 'This is a new cluster that takes its VMs from the hosts. These are lost:',
-    '  - API tokens, logins and operators\' certificates, templates, schedules and flags',
+    '  - API tokens, logins and operators\' certificates, templates, pools, schedules and flags',
     '  - projects and their quotas, the audit log, drill reports and cloud standbys',
     '  - the list of repositories. Protected VMs get no recovery points until you repeat',
     '    `novacron repository add` with the same name and key file; the hosts do not have the key',

@@ -84,6 +84,8 @@ function fieldsOf(status: ClusterStatus, nowMs: number) {
     scheduleProblems: status.scheduleProblems ?? null, stranded: status.stranded ?? [],
     incidents: (status.incidents ?? []).map(({ id, subject, cause, state, reason }) =>
       ({ id, subject, cause, state, reason })),
+    poolProblems: (status.pools ?? [])
+      .flatMap(({ name, problems }) => problems.map((problem) => ({ name, problem }))),
     backup: status.backup ? backupOf(status.backup, nowMs) : null,
     problems: (hosts ?? []).flatMap(({ facts, problems = [] }) =>
       problems.map((one) => ({ host: facts.name, ...one }))),
@@ -147,6 +149,8 @@ export function statusResult(status: ClusterStatus, nowMs: number): CommandResul
       fields.incidents.map(({ subject, state, reason }) => [subject, state, reason]),
       'incident list'),
     ...strandedLines(fields.stranded),
+    ...section(['STUCK POOL', 'PROBLEM'],
+      fields.poolProblems.map(({ name, problem }) => [name, problem]), 'pool list'),
     ...section(['SCHEDULE', 'PROBLEM'],
       schedules.map(({ name, problem }) => [name, problem]), 'status --json'),
     ...section(['CERTIFICATE', 'WARNING'],
@@ -166,7 +170,7 @@ export function statusResult(status: ClusterStatus, nowMs: number): CommandResul
   const exitCode = isDown ? exitCodes.unreachable
     : overdue.length > 0 ? exitCodes.notAllowed
       : missed.length + problems.length + fields.held.length > 0 || backup?.state === 'overdue'
-        || fields.incidents.length > 0
+        || fields.incidents.length + fields.poolProblems.length > 0
         || replication.some(({ recoveryRisk }) => recoveryRisk !== undefined)
         // Maintenance counts as a recovery risk, once it has failed for a day.
         || schedules.some(({ action }) => action !== 'maintain')

@@ -12,6 +12,7 @@ import type { Incident } from '../../contracts/health/incident.ts';
 import type { LedgerKeeping } from '../../contracts/ledger-group.ts';
 import type { HeldVm } from '../../contracts/ledger/restore.ts';
 import type { HostView, Ledger, VmSummary } from '../../contracts/ownership.ts';
+import type { PoolView } from '../../contracts/pools/view.ts';
 import type { ReplicationStatus } from '../../contracts/recovery/protection.ts';
 import type { BackupNote } from '../../contracts/status/cluster-backup.ts';
 import { controlPlaneStatus } from '../../contracts/status/control-plane.ts';
@@ -31,6 +32,7 @@ import { listedMachines } from '../ledger/listed-machines.ts';
 import type { OperatorConfig } from '../operator-config.ts';
 import { readBackupNote } from '../host-status/backup-copies.ts';
 import { readReplication } from '../host-status/replication.ts';
+import { readPoolViews } from '../pools/records.ts';
 import { throughColdStart } from '../serverless/cold-start.ts';
 import { connectTemporal, hasOtherFronts, pingTemporal } from '../temporal/connection.ts';
 import { describeDeployment } from '../temporal/deployment.ts';
@@ -74,6 +76,7 @@ export interface ClusterStatus {
   /** Null if the schedules could not be read. */
   readonly scheduleProblems?: readonly ScheduleProblem[] | null;
   readonly incidents?: readonly Incident[];
+  readonly pools?: readonly PoolView[];
   /** VMs that a restored ledger holds. */
   readonly held?: readonly HeldVm[];
   /** Null unless the ledger answers and lists control machines. */
@@ -226,6 +229,7 @@ export async function readClusterStatus(config: OperatorConfig): Promise<Cluster
   ]);
   const stranded = await toStranded;
   const incidents = await toLedger.then((opened) => readIncidents(opened, true)).catch(() => []);
+  const pools = await toLedger.then((opened) => readPoolViews(opened, Date.now())).catch(() => []);
   await Promise.allSettled([
     toTemporal.then(({ connection }) => connection.close()), toLedger.then((one) => one.close())]);
   const at = ({ address, port }: { address: string; port: number }): string => `${address}:${port}`;
@@ -237,7 +241,7 @@ export async function readClusterStatus(config: OperatorConfig): Promise<Cluster
   if (authority) parts.push({ name: 'authority', address: at(authority), problem: endpoint });
   const { replication = [], ...known } = await inventory.catch(() => unknownInventory);
   return {
-    parts, certificates, backup, held, controlPlane, stranded, incidents, ...known,
+    parts, certificates, backup, held, controlPlane, stranded, incidents, pools, ...known,
     replication: withPointAges(replication, stranded),
   };
 }

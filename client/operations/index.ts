@@ -19,6 +19,7 @@ export * from './hosts.ts';
 export * from './migrations.ts';
 export * from './monitoring.ts';
 export * from './placement.ts';
+export * from './pools/pools.ts';
 export * from './projects.ts';
 export * from './protection.ts';
 export * from './recovery.ts';

@@ -12,7 +12,10 @@ const ofApi = (countMax: number): KindRules => ({ roles: ['operator'], countMax 
 export const recordKinds = {
   schedule: { roles: ['operator', 'control'], countMax: 20_000 },
   token: ofApi(20_000),
-  template: ofApi(10_000),
+  template: { roles: ['operator', 'control'], countMax: 10_000 },
+  pool: { roles: ['operator', 'control'], countMax: 1_000 },
+  'pool-state': { roles: ['operator', 'control'], countMax: 1_000 },
+  'pool-revision': { roles: ['control'], countMax: 1_000 },
   alert: ofApi(20_000),
   email: ofApi(1),
   price: ofApi(10_000),
@@ -34,7 +37,7 @@ export const recordKinds = {
   'dns-zone': { roles: ['operator', 'control'], countMax: 1_000 },
   'dns-names': { roles: ['operator', 'control'], countMax: 20_000 },
   'rule-set': { roles: ['operator'], countMax: 10_000 },
-  'project-network': { roles: ['operator'], countMax: 10_000 },
+  'project-network': { roles: ['operator', 'control'], countMax: 10_000 },
   /** Open incidents by their subject, and closed ones by their id. */
   incident: { roles: ['operator', 'control'], countMax: 20_000 },
   'incident-report': { roles: ['operator', 'control'], countMax: 20_000 },

@@ -45,9 +45,9 @@ interface Checked {
 }
 
 /** The checks that could never run, by their index. */
-export const unusableChecks = ({ health, guestAgent, nics = [] }: Checked) =>
+export const unusableChecks = ({ health, guestAgent, nics = [] }: Checked, getsAddress = false) =>
   (health?.checks ?? []).flatMap(({ agent, address }, index): [number, string][] => {
     if (agent === true) return guestAgent ? [] : [[index, 'it needs `guestAgent: true`']];
-    return address !== undefined || nics.some((nic) => nic.address !== undefined) ? []
+    return getsAddress || address !== undefined || nics.some((nic) => nic.address) ? []
       : [[index, 'no network card has a static address; give the check an `address`']];
   });

@@ -201,12 +201,12 @@ function checkHardware(spec: z.infer<typeof fields>, context: Context): void {
   }
 }
 
-function checkWhole(spec: z.infer<typeof fields>, context: Context): void {
+function checkWhole(spec: z.infer<typeof fields>, context: Context, isTemplate: boolean): void {
   const { disks = [], nics = [] } = spec;
   refuseBoth(spec, ['memory', 'memoryBytes'], context);
   refuseBoth(spec, ['image', 'disks'], context);
   checkHardware(spec, context);
-  for (const [index, problem] of unusableChecks(spec)) {
+  for (const [index, problem] of unusableChecks(spec, isTemplate)) {
     addProblem(context, ['health', 'checks', index], problem);
   }
   if (spec.health?.recover === 'automatic' && spec.failover !== 'automatic') {
@@ -236,7 +236,10 @@ function checkWhole(spec: z.infer<typeof fields>, context: Context): void {
     address && `${address.split('/')[0]} on ${segment}`));
 }
 
-export const vmRequest = fields.superRefine(checkWhole).transform(
+const checked = (isTemplate: boolean) =>
+  fields.superRefine((spec, context) => checkWhole(spec, context, isTemplate));
+
+const requestOf = (isTemplate: boolean) => checked(isTemplate).transform(
   ({ $schema: _schema, description: _description, memory, memoryBytes, image, disks, ...rest }) => (
     {
       ...rest,
@@ -246,6 +249,10 @@ export const vmRequest = fields.superRefine(checkWhole).transform(
       memoryBytes: memoryBytes ?? memory ?? 0,
       disks: disks ?? (image === undefined ? [] : [disk.parse({ sourceImage: image })]),
     }));
+
+export const vmRequest = requestOf(false);
+/** Its health checks may rely on the address that each of its VMs gets. */
+export const templateRequest = requestOf(true);
 
 /** A spec as written; every complete `VmSpec` is one. */
 export type VmSpecInput = Omit<z.input<typeof vmRequest>, 'boot'> & {

@@ -23,6 +23,7 @@ export const reportTiming = {
 export const reportLimits = {
   /** So many fit a frame with the longest texts. A host with more sends several reports. */
   vmCountMax: 25,
+  cpuRowCountMax: 1_000,
   gossipedHostCountMax: 1_000,
   textCharactersMax: 500,
 } as const;
@@ -64,6 +65,10 @@ const gossipRow = z.object({
   }).nullable(),
 });
 
+/** The mean use of a VM's vCPUs between two samples of its host. */
+const cpuRow = z.object({ vm: name.max(40), percent: z.number().min(0) });
+export type CpuRow = z.infer<typeof cpuRow>;
+
 /** Unknown fields are dropped, so that a newer runner can report to an older ledger. */
 export const statusReport = z.discriminatedUnion('kind', [
   z.object({
@@ -80,6 +85,7 @@ export const statusReport = z.discriminatedUnion('kind', [
   z.object({
     kind: z.literal('health'), rows: z.array(healthRow).max(healthReportLimits.vmCountMax),
   }),
+  z.object({ kind: z.literal('cpu'), rows: z.array(cpuRow).max(reportLimits.cpuRowCountMax) }),
   z.object({ kind: z.literal('worker'), buildId: name }),
 ]);
 export type StatusReport = z.infer<typeof statusReport>;
@@ -104,6 +110,8 @@ export interface Reports {
   readonly health: HealthReport;
   /** The name of each of those that is unhealthy, or should run on a lost host. */
   readonly trouble: string;
+  /** One for each member of a pool that has a recent sample. */
+  readonly cpu: CpuRow;
   /** The build of a control worker that polls Temporal. */
   readonly worker: string;
 }

@@ -224,6 +224,10 @@ const scenarioSteps = new Map([
     name: 'BIND', after: ['system packages'],
     run: (context) => installSystemPackages({ ...context, purpose: 'dns' }),
   }],
+  ['pool', {
+    name: 'BIND, HAProxy and wrk', after: ['system packages'],
+    run: (context) => installSystemPackages({ ...context, purpose: 'pool' }),
+  }],
   ['incident', {
     name: 'blackbox exporter', after: ['system packages'],
     run: (context) => installSystemPackages({ ...context, purpose: 'outages' }),

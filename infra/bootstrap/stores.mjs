@@ -38,6 +38,7 @@ const installers = {
   mailpit: fromCondaForge('mailpit=1.29.5'),
   restic: fromCondaForge('restic=0.18.1'),
   vault: fromCondaForge('vault=2.0.1'),
+  pyarrow: (folder, options) => fromPypi(folder, ['pyarrow==21.0.0'], options),
   // It needs Python 3.12, and its numpy does not work with a newer pyarrow.
   'focus-validator': async (folder, options) => {
     await fromCondaForge('python=3.12', 'pip')(folder, options);

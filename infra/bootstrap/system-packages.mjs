@@ -38,6 +38,7 @@ const forLong = [
   'swtpm-tools', 'ninja-build', 'python3-venv', 'libglib2.0-dev', 'libzstd-dev',
   'zlib1g-dev', 'curl', 'prometheus', 'prometheus-alertmanager', 'lintian', 'man-db', ...browser,
   'bind9', 'knot', 'prometheus-blackbox-exporter', 'softhsm2', 'opensc', ...tpmSealing,
+  'haproxy', 'wrk',
 ];
 /** libguestfs boots the machine's own kernel, which a container lacks. */
 const kernel = distribution().id === 'debian' ? 'linux-image-cloud-amd64' : 'linux-image-virtual';
@@ -45,11 +46,11 @@ const forFiles = ['guestfish', 'libguestfs-xfs', ...existsSync('/lib/modules') ?
 const forPurpose = {
   test: forTests, ready: forTests, long: forLong, cluster: ['postgresql'], models: forModels,
   bench: ['curl'], demo: ['curl'], machines: browser, files: forFiles, dns: ['bind9'], libvirt,
-  outages: ['prometheus-blackbox-exporter'],
+  outages: ['prometheus-blackbox-exporter'], pool: ['bind9', 'haproxy', 'wrk'],
 };
 /** By package. They would listen on every address, and BIND would query the root servers. */
 const unwantedUnits = {
-  bind9: 'named.service', knot: 'knot.service',
+  bind9: 'named.service', knot: 'knot.service', haproxy: 'haproxy.service',
   'prometheus-blackbox-exporter': 'prometheus-blackbox-exporter.service',
 };
 const supported = { debian: ['12', '13'], ubuntu: ['24.04'] };

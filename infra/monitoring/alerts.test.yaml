@@ -52,6 +52,28 @@ tests:
       - expr: 'count(ALERTS{alertname="NovaCronIncidentUnacknowledged", alertstate="firing"})'
         eval_time: 31m
         exp_samples: [{value: 1}]
+  - name: NovaCronPoolStuck
+    interval: 1m
+    input_series:
+      - {series: 'novacron_pool_stuck{pool="web"}', values: 1x19}
+      - {series: 'novacron_pool_stuck{pool="jobs"}', values: 0+0x19}
+    alert_rule_test: [{alertname: NovaCronPoolStuck, eval_time: 4m}]
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="NovaCronPoolStuck", alertstate="firing"})'
+        eval_time: 12m
+        exp_samples: [{value: 1}]
+  - name: NovaCronPoolDown
+    interval: 1m
+    input_series:
+      - {series: 'novacron_pool_members{pool="web", phase="serving"}', values: 0+0x19}
+      - {series: 'novacron_pool_size{pool="web"}', values: 2x19}
+      - {series: 'novacron_pool_members{pool="jobs", phase="serving"}', values: 0+0x19}
+      - {series: 'novacron_pool_size{pool="jobs"}', values: 0+0x19}
+    alert_rule_test: [{alertname: NovaCronPoolDown, eval_time: 4m}]
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="NovaCronPoolDown", alertstate="firing"})'
+        eval_time: 12m
+        exp_samples: [{value: 1}]
   - name: NovaCronVmUnhealthy
     interval: 1m
     input_series:

@@ -39,6 +39,22 @@ groups:
         annotations:
           summary: Nobody has taken the incident of {{ $labels.subject }} for 30 minutes
           runbook: docs/operations/alerts.md#novacronincidentunacknowledged
+      - alert: NovaCronPoolStuck
+        expr: max by (pool) (novacron_pool_stuck) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Pool {{ $labels.pool }} cannot do what it should
+          runbook: docs/operations/alerts.md#novacronpoolstuck
+      - alert: NovaCronPoolDown
+        expr: >
+          max by (pool) (novacron_pool_members{phase="serving"}) == 0
+          and max by (pool) (novacron_pool_size) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: No member of pool {{ $labels.pool }} serves
+          runbook: docs/operations/alerts.md#novacronpooldown
       - alert: NovaCronVmUnhealthy
         expr: max by (vm) (novacron_vm_health{state="unhealthy"}) == 1
         for: 10m

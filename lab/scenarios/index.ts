@@ -12,6 +12,7 @@ export const scenarios: Readonly<Record<string, () => Promise<Scenario>>> = {
   incident: () => import('./incident/main.ts'),
   libvirt: () => import('./libvirt/main.ts'),
   machines: () => import('./machines/main.ts'),
+  pool: () => import('./pool/main.ts'),
   ransomware: () => import('./ransomware/main.ts'),
   rollout: () => import('./rollout/main.ts'),
   tenants: () => import('./tenants/main.ts'),

@@ -85,7 +85,7 @@ export const clientMessage = z.discriminatedUnion('op', [
   z.strictObject({ ...base, op: z.literal('report-status'), report: z.unknown() }),
   z.strictObject({
     ...base, op: z.literal('read-reports'),
-    kind: z.enum(['replication', 'gossip', 'worker', 'health', 'trouble']),
+    kind: z.enum(['replication', 'gossip', 'worker', 'health', 'trouble', 'cpu']),
     vms: z.array(name).max(namedVmCountMax).readonly().optional(),
   }),
   z.strictObject({ ...base, op: z.literal('read-journal'), host: name }),

@@ -36,6 +36,7 @@ import { rolloutActivities, type RolloutParts } from './rollout/activities.ts';
 import { drillReportActivities, type DrillReportSettings } from './drill-reports.ts';
 import { withKeyGrants } from './key-grants.ts';
 import { placementTools } from './placement-tools.ts';
+import { poolActivities, type PoolParts } from './pools/activities.ts';
 import { recoveryActivities } from './recovery-activities.ts';
 import { workflowBundle } from './workflow-bundle.ts';
 
@@ -65,6 +66,8 @@ export interface ControlParts {
   readonly reports?: DrillReportSettings;
   /** Absent in a worker that writes no DNS names and runs no hooks. */
   readonly dns?: DnsParts;
+  /** Absent in a worker that reconciles no pools. */
+  readonly pools?: PoolParts;
   readonly metrics?: ControlMetrics;
 }
 
@@ -78,7 +81,7 @@ export function ownSiteOf(
 
 /** Queue, workflows, activities and converter. The caller adds connection and version. */
 export async function controlWorkerOptions(
-  { ledger, site, client, payloadKeysPath, rollouts, reports, dns, metrics }: ControlParts,
+  { ledger, site, client, payloadKeysPath, rollouts, reports, dns, pools, metrics }: ControlParts,
 ): Promise<Pick<WorkerOptions,
   'taskQueue' | 'workflowBundle' | 'activities' | 'dataConverter' | 'maxCachedWorkflows'
   | 'stickyQueueScheduleToStartTimeout' | 'sinks'>> {
@@ -109,6 +112,7 @@ export async function controlWorkerOptions(
       ...(rollouts && rolloutActivities(rollouts, client, workflowRuns(client))),
       ...(rollouts && experimentActivities(rollouts)),
       ...(dns && { ...dnsActivities(dns, site), ...planHookActivities(dns) }),
+      ...(pools && poolActivities(pools, client)),
       ...(reports && drillReportActivities(reports, metrics?.noteDrill)),
     },
     dataConverter: workerDataConverter(payloadKeysPath),

@@ -44,6 +44,7 @@ const parts = await controlWorkerOptions({
   ledger, site: ownSiteOf(config, revoked), client, payloadKeysPath: config.payloadKeysPath,
   rollouts: { ledger, prometheusUrl: config.prometheusUrl },
   reports: config, dns: { ...config, ledger, log: logger },
+  pools: { ...config, ledger, log: logger },
 });
 const connectionOptions = {};
 const version = { deploymentName: controlDeployment, buildId };

@@ -78,7 +78,7 @@ async function run(config: ControlConfig, logger: Logger): Promise<void> {
     ...(await controlWorkerOptions({
       ledger: { ...ledger, ...ledgerWithFaultPoints(ledger, points, controlLedgerSteps) },
       payloadKeysPath: config.payloadKeysPath, dns: { ...config, ledger, log: logger },
-      site, client, rollouts: { ledger, prometheusUrl: config.prometheusUrl },
+      site, client, rollouts: { ...config, ledger }, pools: { ...config, ledger, log: logger },
       reports: { ...config, shared }, metrics: registerControlMetrics(registry, client),
     })),
     connection: connection.current, namespace: config.temporal.namespace,

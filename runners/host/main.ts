@@ -74,8 +74,8 @@ async function run(config: HostConfig, log: Logger): Promise<void> {
     runningVms: await context.hypervisor.living(), isConnected: edge?.isConnected ?? isConnected,
   }));
   const health = new HostHealth({ context, network, ledger, registry, restores: runner.restores });
-  const closeLocal = await serveLocally(
-    { context, runner, edge, functions, registry, health, polling: () => polling });
+  const closeLocal = await serveLocally({
+    context, runner, edge, functions, registry, health, reports: ledger, polling: () => polling });
   runner.autonomy.start();
   log.info('serving locally');
   const stopped = untilStopped(runner, log);

@@ -217,7 +217,7 @@ export class LedgerPeer {
       case 'list-repositories': return this.repositories().map(({ keyShares: _, ...rest }) => rest);
       case 'read-repositories': return this.repositories(message.vm as VmName | undefined);
       case 'list-projects':
-        this.assertOperator(message.op);
+        if (this.identity.role !== 'control') this.assertOperator(message.op);
         return [...this.core.state.projects.values()];
       case 'read-records': return message.of === controlMachinesRecord.of
         ? this.controlMachines(message) : recordsFor(this.identity, this.core.state, message);

@@ -12,10 +12,11 @@ import type { HostName, Identity, VmName } from '../../contracts/identity.ts';
 import { replicatingHost } from '../../contracts/libvirt/residence.ts';
 import { isSilent } from '../../contracts/limits.ts';
 import type { HostView, VmEntry } from '../../contracts/ownership.ts';
+import { poolOf } from '../../contracts/pools/pool.ts';
 import type { ReplicationStatus } from '../../contracts/recovery/protection.ts';
 import {
   reportTiming, statusReport, statusReportFeature,
-  type ReplicationReport, type ReportReply, type Reports,
+  type CpuRow, type ReplicationReport, type ReportReply, type Reports,
 } from '../../contracts/status/reports.ts';
 import { hostKey } from '../../contracts/vm-index/query.ts';
 import type { LedgerState, Moment } from '../ownership/state.ts';
@@ -23,6 +24,8 @@ import { HealthBoard } from './health-board.ts';
 
 const freshMs = reportTiming.everyMs + reportTiming.lateMsMax;
 const edgeFreshMs = reportTiming.edgeEveryMs + reportTiming.lateMsMax;
+/** Hosts sample every 20 s, and one sample may be lost. */
+const cpuFreshMs = 50_000;
 
 interface Dated<Value> {
   readonly value: Value;
@@ -47,6 +50,7 @@ export class StatusBoard {
   readonly #replication = new Map<VmName, Dated<ReplicationStatus> & { readonly basis: string }>();
   readonly #views = new Map<HostName, Dated<readonly GossipedHost[]>>();
   readonly #health = new HealthBoard();
+  readonly #cpu = new Map<string, Dated<CpuRow>>();
   /** By connection, because control workers share a certificate. */
   readonly #workers = new Map<object, Dated<string>>();
 
@@ -75,6 +79,11 @@ export class StatusBoard {
       if (isEdge(entry.facts)) return 'unwanted';
       return this.#takeView(host, report.heard as GossipedHost[] | null, nowMs);
     }
+    if (report.kind === 'cpu') {
+      const own = report.rows.filter(({ vm }) => this.#ledger.readVm(vm as VmName)?.owner === host);
+      for (const value of own) this.#cpu.set(value.vm, { value, atMs: nowMs });
+      return 'wanted';
+    }
     if (report.kind === 'health') {
       for (const row of report.rows) {
         const checked = this.#ledger.readVm(row.vm as VmName);
@@ -91,6 +100,7 @@ export class StatusBoard {
   /** Takes an entry that has changed. */
   note(entry: VmEntry): void {
     this.#health.note(entry);
+    if (entry.phase === 'absent' || entry.desired === 'stopped') this.#cpu.delete(entry.vm);
     if (this.#replication.get(entry.vm)?.basis === basisOf(entry)) return;
     this.#replication.delete(entry.vm);
   }
@@ -107,6 +117,8 @@ export class StatusBoard {
       gossip: () => this.#readViews(now.steadyMs),
       health: () => this.#readHealth(vms, now),
       trouble: () => this.#readTrouble(now),
+      cpu: () => (vms ?? [...this.#cpu.keys()]).flatMap((vm) => this.#cpu.get(vm) ?? [])
+        .filter(({ atMs }) => now.steadyMs - atMs <= cpuFreshMs).map(({ value }) => value),
       worker: () => [...this.#workers.values()]
         .filter(({ atMs }) => now.steadyMs - atMs <= freshMs).map(({ value }) => value),
     };
@@ -164,7 +176,9 @@ export class StatusBoard {
     const lost = new Set(this.#ledger.listHosts()
       .filter((host) => isSilent(host) && !isEdge(host.facts)).map(({ facts }) => facts.name));
     const stranded = this.#ledger.state.lookup.select([...lost].map(hostKey)).map(({ vm }) => vm);
-    const vms = [...new Set([...this.#health.suspects(), ...stranded])];
+    // A pool replaces its members, and an incident would repair them meanwhile.
+    const vms = [...new Set([...this.#health.suspects(), ...stranded])]
+      .filter((vm) => poolOf(this.#ledger.readVm(vm as VmName)?.spec ?? {}) === undefined);
     return (vms.length === 0 ? [] : this.#readHealth(vms, now)).flatMap(({ vm, state, host }) =>
       (state === 'unhealthy' || (state !== 'stopped' && lost.has(host ?? '')) ? vm : []));
   }

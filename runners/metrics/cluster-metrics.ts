@@ -9,8 +9,10 @@ import { isEdge } from '../../contracts/edge/host.ts';
 import type { Incident } from '../../contracts/health/incident.ts';
 import { replicatingHost } from '../../contracts/libvirt/residence.ts';
 import type { HostView, VmEntry } from '../../contracts/ownership.ts';
+import { viewsOfPools } from '../../contracts/pools/view.ts';
 import type { LedgerCore } from '../ledger/core.ts';
 import { registerCollected, type CollectedMetric, type Sample } from './collected.ts';
+import { poolMetrics } from './pool-metrics.ts';
 
 type Core = Pick<LedgerCore, 'listHosts' | 'listVms' | 'keepers' | 'reports' | 'state'>;
 
@@ -73,6 +75,11 @@ export function registerClusterMetrics(registry: Registry, leading: () => Core |
     name: 'novacron_ledger_leader', help: '1 on the leader or a single ledger, 0 on a follower',
     samples: (isLeader) => [[{}, Number(isLeader)]],
   }]);
+  registerCollected(registry, () => {
+    const { records } = leading()?.state ?? {};
+    return records === undefined ? null : viewsOfPools(
+      records.read({ of: 'pool' }).records, records.read({ of: 'pool-state' }).records, Date.now());
+  }, poolMetrics);
   const read = (): Cluster | null => {
     const core = leading();
     return core && readCluster(core, Date.now());

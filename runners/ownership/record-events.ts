@@ -19,7 +19,7 @@ export const recordEvent = z.strictObject({
 /** With the API's kinds, a login could give itself a token past the audit log. */
 const loginKinds: readonly RecordKind[] = [
   'schedule', 'revocation', 'dns-zone', 'dns-names', 'incident', 'incident-report',
-  'incident-setting', 'site-watch', 'rule-set', 'project-network',
+  'incident-setting', 'site-watch', 'rule-set', 'project-network', 'pool', 'pool-state',
 ];
 
 /** Returns why the caller may not read or write this kind, or null. */

@@ -1,23 +1,21 @@
 /** Two hosts with an API server, and small guests that run the lab's shell commands. */
-import {
-  appendFileSync, copyFileSync, cpSync, mkdirSync, readFileSync, writeFileSync,
-} from 'node:fs';
+import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { connect } from '../../../client/index.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import { vmName } from '../../../contracts/identity.ts';
 import type { VmSpec } from '../../../contracts/runner.ts';
 import { mib } from '../../../contracts/units.ts';
-import { installationRoot } from '../../../lib/installation.ts';
 import { startApi } from '../../api.ts';
 import { specOf } from '../../bench/engines/direct.ts';
 import { runCommand } from '../../command.ts';
-import { composeLab, imageDirectory } from '../../compose.ts';
-import { placeGuestImage, systemQemuProgram, type GuestImage } from '../../guest-image.ts';
+import { composeLab } from '../../compose.ts';
+import { systemQemuProgram, type GuestImage } from '../../guest-image.ts';
 import type { Lab } from '../../lab.ts';
 import { labNetworks, type LabHost } from '../../network/plan.ts';
 import { commandIn } from '../../processes.ts';
 import { Site } from '../dr/recovery-sites.ts';
+import { guestVariant } from '../guest-variant.ts';
 import { addressOf, waitFor, type Guest } from '../incident/stage.ts';
 
 export const [shellPort, echoPort] = [7072, 7000];
@@ -28,20 +26,10 @@ export const macOf = ({ octet }: Guest): string =>
 export const inBackground = (command: string): string =>
   `(${command}) </dev/null >/dev/null 2>&1 &`;
 
-/** The lab's guest with two more servers. The kernel unpacks a second archive over the first. */
-async function imageWithShell(lab: Lab): Promise<GuestImage> {
-  const image = placeGuestImage(imageDirectory(lab));
-  const [initrd, folder] = [`${image.initrd}-shell`, join(lab.directories.data, 'overlay')];
-  mkdirSync(folder);
-  const init = readFileSync(join(installationRoot, 'lab/guest/init'), 'utf8').replace(
-    /^shut_down\(\)/m, (line) =>
-      `nc -ll -p ${shellPort} -e sh &\nnc -ll -p ${echoPort} -e cat &\n${line}`);
-  writeFileSync(join(folder, 'init'), init, { mode: 0o755 });
-  await runCommand(['sh', '-c', 'cd "$0" && echo init | cpio -o -H newc >archive', folder]);
-  copyFileSync(image.initrd, initrd);
-  appendFileSync(initrd, readFileSync(join(folder, 'archive')));
-  return { ...image, initrd };
-}
+/** The lab's guest with two more servers. */
+const imageWithShell = (lab: Lab): Promise<GuestImage> => guestVariant(lab, 'shell', (init) =>
+  init.replace(/^shut_down\(\)/m, (line) =>
+    `nc -ll -p ${shellPort} -e sh &\nnc -ll -p ${echoPort} -e cat &\n${line}`));
 
 export async function completed<Outcome extends { readonly kind: string }>(
   started: Promise<{ readonly id: string; wait(): Promise<Outcome> }>,

@@ -12,6 +12,7 @@ import { clusterHandlers, receiveAlerts } from './cluster.ts';
 import { consoleOperations } from './consoles.ts';
 import { emailHandlers } from './email.ts';
 import { uploadImage } from './images.ts';
+import { poolHandlers } from './pools.ts';
 import { createProjectVm, projectHandlers } from './projects.ts';
 import { providerOperations } from './provider.ts';
 import { recoveryHandlers, recoveryOperations } from './recovery.ts';
@@ -20,7 +21,7 @@ import { vmHandlers } from './vms.ts';
 
 const handlers = handlersByDefinition([
   ...accessHandlers, ...auditHandlers, ...clusterHandlers, ...projectHandlers, ...recoveryHandlers,
-  ...vmHandlers, ...emailHandlers, ...runHandlers, ...chargebackHandlers,
+  ...vmHandlers, ...emailHandlers, ...runHandlers, ...chargebackHandlers, ...poolHandlers,
   ...proposalHandlers(() => operations), ...applyHandlers(() => operations),
 ]);
 

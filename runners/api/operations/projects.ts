@@ -1,5 +1,4 @@
 /** Projects, and the templates from which their members create VMs without naming a host path. */
-import { hash } from 'node:crypto';
 import { z } from 'zod';
 import { changeNetwork, readNetwork, removeNetwork } from '../../../client/firewall/settings.ts';
 import { proposeOne } from '../../../client/ledger/propose-one.ts';
@@ -8,16 +7,15 @@ import {
   setTemplate,
 } from '../../../client/operations/projects.ts';
 import { createVm } from '../../../client/operations/vms.ts';
-import { hostRulesOf, specsOf, templateName, usageOf } from '../../../contracts/api/project.ts';
+import { noteTemplateChange, refuseIfPoolUses } from '../../../client/pools/records.ts';
+import { specsOf, templateName, usageOf } from '../../../contracts/api/project.ts';
 import type { ProjectEntry } from '../../../contracts/api/project.ts';
 import { hostName, optional, text, vmName } from '../../../contracts/api/requests.ts';
 import * as results from '../../../contracts/api/results/index.ts';
 import { CodedError } from '../../../contracts/failures.ts';
-import { checkInput } from '../../../contracts/input/problems.ts';
-import { parseVmRequest } from '../../../contracts/input/vm-request.ts';
-import type { VmRequest, VmSpecInput } from '../../../contracts/input/vm-request.ts';
 import { rethrowOutdatedLedger } from '../../../contracts/outdated-ledger.ts';
 import { projectKey } from '../../../contracts/vm-index/query.ts';
+import { readTemplate, specInProject } from '../../../lib/templates/template.ts';
 import { forgetBudget } from '../chargeback/price-records.ts';
 import { serve, type Handler } from '../defined.ts';
 import { refuseReservedName } from '../member-limits.ts';
@@ -44,39 +42,6 @@ const choices = optional({
   vcpuCount: z.int(), memory: text.describe('Such as `2GiB`'), segment: text,
   address: text.describe('Such as `192.0.2.10/24`'), cloudInitUserData: z.string(),
 });
-
-/** The ledger checks the result against the project's segments and quota. */
-function specOf(
-  template: VmRequest, project: ProjectEntry, name: string,
-  { vcpuCount, memory, segment, address, cloudInitUserData }: z.infer<z.ZodObject<typeof choices>>,
-): VmSpecInput {
-  const { nics = project.segments.length > 0 ? [{}] : [], placement, pageGroup, boot } = template;
-  const [first, ...others] = nics as NonNullable<VmRequest['nics']>;
-  if (first === undefined && (segment ?? address) !== undefined) {
-    throw new CodedError('input/invalid', 'the template or the project has no network');
-  }
-  const rules = [...placement?.rules ?? [], ...hostRulesOf(project)];
-  return {
-    ...template, name, project: project.name, vcpuCount: vcpuCount ?? template.vcpuCount,
-    memoryBytes: memory ?? template.memoryBytes,
-    nics: [...first ? [{ ...first, ...(segment && { segment }), ...(address && { address }) }] : [],
-      ...others].map((nic) => ({ ...nic, segment: nic.segment ?? project.segments[0] })),
-    boot: { ...boot, ...(cloudInitUserData !== undefined && { cloudInitUserData }) },
-    ...(rules.length > 0 && { placement: { ...placement, rules } }),
-    ...(project.encrypted === true && { encrypted: true }),
-    // VMs of different projects never share memory pages.
-    pageGroup: pageGroup && `p${hash('sha256', `${project.name}/${pageGroup}`).slice(0, 32)}`,
-  } as VmSpecInput;
-}
-
-function readTemplate(name: string, spec: object): VmRequest {
-  checkInput({ schema: templateName, value: name, source: 'the name' });
-  const template = parseVmRequest({ ...spec, name }, 'the template');
-  if (template.names === undefined && template.disks.every(({ volume }) => volume === 'local')
-    && !template.nics?.some((nic) => nic.macAddress ?? nic.address)) return template;
-  throw new CodedError('input/invalid',
-    'a template makes many VMs, so it names no shared volume, DNS name, address or MAC address');
-}
 
 async function requireTemplates(call: Call, project: Pick<ProjectEntry, 'templates'>) {
   const templates = await templatesOf(call);
@@ -113,6 +78,7 @@ export const projectHandlers: readonly Handler[] = [
     return storeProject(call, { name, ...settings });
   }, projectState),
   serve(deleteProject, async (call, { project: name }) => {
+    await refuseIfPoolUses(call, 'project', name);
     const changed = await proposeOne(call, { kind: 'remove-project', name });
     await call.services.tokens.revokeAll(({ project }) => project === name);
     await removeNetwork(call, name);
@@ -125,12 +91,14 @@ export const projectHandlers: readonly Handler[] = [
     return [...(await templatesOf(call)).values()]
       .filter(({ name }) => call.may(undefined) || own.includes(name));
   }),
-  serve(setTemplate, async ({ services }, { name, spec }) => {
+  serve(setTemplate, async (call, { name, spec }) => {
     const template = readTemplate(name, spec);
-    await services.state.templates.update((templates) => templates.set(name, template));
+    await call.services.state.templates.update((templates) => templates.set(name, template));
+    await noteTemplateChange(call, name);
     return { changed: true };
   }, templateState),
   serve(deleteTemplate, async (call, { name }) => {
+    await refuseIfPoolUses(call, 'template', name);
     const user = (await projectsOf(call)).find(({ templates }) => templates.includes(name));
     if (user === undefined) {
       return call.services.state.templates.update((all) => ({ changed: all.delete(name) }));
@@ -159,7 +127,7 @@ export const createProjectVm = longRow({
     throw new CodedError('project/refused', `it has no template ${input.template}`);
   }
   const network = await readNetwork(call, project.name);
-  const spec = specOf(
+  const spec = specInProject(
     { ...network?.isolation && { firewall: {} }, ...template }, project, name, input);
   return createVm.run(call, { spec, host, start, request: call.request });
 });

@@ -3,6 +3,7 @@ import type { Holding } from '../../../contracts/dns/names.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 
 export interface OwningVm {
+  /** A pool is `pool/NAME`, which no VM can be called. */
   readonly vm: string;
   readonly project: string | null;
 }
@@ -19,7 +20,7 @@ export interface Owner extends OwningVm {
 export const ownerNameOf = (name: string): string => `_novacron.${name}`;
 
 const ownerPattern =
-  /^novacron vm=([a-z0-9-]+)(?: project=([a-z0-9-]+))?(?: cluster=(\w+) serial=(\d{1,15}))?$/;
+  /^novacron vm=([a-z0-9/-]+)(?: project=([a-z0-9-]+))?(?: cluster=(\w+) serial=(\d{1,15}))?$/;
 
 const offerText = ({ vm, project }: OwningVm): string =>
   `novacron vm=${vm}${project === null ? '' : ` project=${project}`}`;

@@ -7,6 +7,7 @@ import type { VmSteps } from '../../../activities/host-activities.ts';
 import { replicationSteps } from '../../../activities/replication-activities.ts';
 import { repositoryCheckActivities } from '../../../activities/repository-check.ts';
 import { hostTaskQueue, vmName } from '../../../contracts/identity.ts';
+import type { LedgerKeeping } from '../../../contracts/ledger-group.ts';
 import { timing } from '../../../contracts/limits.ts';
 import { checkTemporal, workerDataConverter } from '../../../client/temporal/connection.ts';
 import { EdgeProfile } from '../../edge/edge-profile.ts';
@@ -120,6 +121,7 @@ export async function serveLocally({ context, runner, edge, functions, registry,
   readonly functions: HostFunctions; readonly health: HostHealth;
   readonly context: HostContext; readonly runner: HostRunner; readonly edge: EdgeProfile | null;
   readonly registry: Registry; readonly polling: () => Polling | null;
+  readonly reports: Pick<LedgerKeeping, 'reportStatus'>;
 }): Promise<() => Promise<unknown>> {
   const [{ config, ledger, log }, { health, polling }] = [context, parts];
   const started = (): Polling => {
@@ -154,7 +156,8 @@ export async function serveLocally({ context, runner, edge, functions, registry,
   await functions.start();
   // Asking Temporal would cost an edge host traffic.
   health.start(edge === null ? { worker: checks.worker, temporal: checks.temporal } : {});
-  const usage = new UsageSampler({ ...context, isMoving: (vm) => runner.isMoving(vm) });
+  const usage = new UsageSampler(
+    { ...context, ledger: parts.reports, isMoving: (vm) => runner.isMoving(vm) });
   usage.start();
   return () => {
     health.close();

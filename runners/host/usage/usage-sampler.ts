@@ -1,9 +1,12 @@
 /** Samples this host and the VMs that it owns, for the graphs. A failure only leaves a gap. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { VmName } from '../../../contracts/identity.ts';
+import type { LedgerKeeping } from '../../../contracts/ledger-group.ts';
 import {
   combine, hostSubject, summariesOf, vmSubject, type Sample, type Summaries,
 } from '../../../contracts/monitoring/usage.ts';
+import { poolOf } from '../../../contracts/pools/pool.ts';
+import { reportLimits, type CpuRow } from '../../../contracts/status/reports.ts';
 import { holdsNamesake } from '../../hypervisor/disk/vm-origin.ts';
 import { readGuest, readTaps, type Guests } from '../../metrics/guest-metrics.ts';
 import type { HostContext } from '../host-context.ts';
@@ -14,7 +17,7 @@ const usageEveryMs = 20_000;
 /** A counter misses nothing between two samples, but the lag does. */
 const lagEveryMs = 4_000;
 
-type Parts = Guests
+type Parts = Guests & { readonly ledger: Pick<LedgerKeeping, 'reportStatus'> }
   & Pick<HostContext, 'host' | 'config' | 'log' | 'seen' | 'replication' | 'forecasts'>;
 
 export class UsageSampler {
@@ -72,10 +75,13 @@ export class UsageSampler {
     const { hypervisor, config } = this.#parts;
     const before = this.#readings;
     this.#readings = new Map();
-    const take = (subject: string, reading: Reading): void => {
+    const take = (subject: string, reading: Reading): Sample => {
+      const sample = sampleOf(before.get(subject), reading);
       this.#readings.set(subject, reading);
-      this.#note(subject, sampleOf(before.get(subject), reading));
+      this.#note(subject, sample);
+      return sample;
     };
+    const ofPools: CpuRow[] = [];
     const taps = await readTaps();
     // One at a time: a burst could delay the switchover of another VM.
     for (const vm of await hypervisor.living()) {
@@ -83,10 +89,17 @@ export class UsageSampler {
       if (entry === null || this.#closing.signal.aborted) continue;
       try {
         if (await holdsNamesake(hypervisor.paths(vm), entry)) continue;
-        take(vmSubject(entry), guestReading(await readGuest(this.#parts, vm, taps)));
+        const { cpuPercent: percent } =
+          take(vmSubject(entry), guestReading(await readGuest(this.#parts, vm, taps)));
+        if (percent !== undefined && poolOf(entry.spec)) ofPools.push({ vm, percent });
       } catch {
         // The VM has ended meanwhile.
       }
+    }
+    while (ofPools.length > 0) {
+      const rows = ofPools.splice(0, reportLimits.cpuRowCountMax);
+      // The graphs must not wait for the ledger, and a pool reports missing samples itself.
+      this.#parts.ledger.reportStatus({ kind: 'cpu', rows }).catch(() => undefined);
     }
     take(hostSubject, await hostReading(config.stateDir));
   }

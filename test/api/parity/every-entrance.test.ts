@@ -7,7 +7,7 @@ import { createClient } from '../../../client/novacron.ts';
 import * as definitions from '../../../client/operations/index.ts';
 import * as drillPlans from '../../../client/recovery/plans/drill-plan.ts';
 import { parseRollOutInput } from '../../../contracts/rollout/input.ts';
-import { api, world, writes } from './recording-cluster.ts';
+import { api, putPool, world, writes } from './recording-cluster.ts';
 import { alternatives, commandLine, fullInput, leastInput, requestOf } from './samples.ts';
 import type { Input } from './samples.ts';
 
@@ -27,6 +27,8 @@ const lookedUp = (route: string, key: string): boolean => route.includes(`{${key
 
 /** The server keeps these, so they are put back before each entrance. */
 const resets: Record<string, () => Promise<unknown>> = {
+  createPool: () => putPool('fresh', null),
+  ...Object.fromEntries(['setPool', 'pausePool', 'resumePool', 'retryPool', 'deletePool', 'getPool'].map((id) => [id, () => putPool('one')])),
   setRuleSet: () => api.admin('DELETE /v1/firewall/rule-sets/fresh'),
   setProjectNetwork: () => api.admin('PATCH /v1/projects/shop/network', { isolation: 'off', ranges: [], ruleSets: [] }),
   testEmail: () => api.admin('DELETE /v1/email'),

@@ -3,6 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { vi } from 'vitest';
+import { changeRecord } from '../../../client/incidents/records.ts';
 import { createClient } from '../../../client/novacron.ts';
 import { addRepository } from '../../../client/recovery/add-repository.ts';
 import { TemporalSchedules } from '../../../client/temporal/schedules.ts';
@@ -73,6 +74,11 @@ for (const name of ['offsite', 'vault']) {
 }
 
 const [ledger, keeping] = [await backend.ledger(), await backend.keeping()];
+await api.admin('PUT /v1/templates/member', { spec: { memory: '1GiB', image: '/images/web.qcow2' } });
+await api.admin('PUT /v1/dns/zones/example.net', { hook: 'hosted' });
+const fixedSize = { template: 'member', min: 1, max: 1, warmUp: '1min', drain: '30s', shrinkAfter: '30min', every: '30s' };
+export const putPool = (name: string, settings: object | null = fixedSize) => changeRecord(ledger, { of: 'pool', name },
+  () => settings && { name, id: name, settings, mode: 'active', generation: 1, retryCount: 0 });
 const hosts = await ledger.listHosts();
 const group = { wanted: null, members: [{ id: 1, name: 'l1', address: 'a', role: 'voter', decides: true, behind: 0, silentForMs: 0 }] };
 Object.assign(backend, {

@@ -49,6 +49,12 @@ export const alternatives: Record<string, Input> = {
   server: { server: '127.0.0.1:5353', secretKey: tsigKey, hook: undefined },
   update: { update: true },
   id: { id: 'browser-1', user: undefined },
+  perMember: { query: 'sum(up)', perMember: 2.5, cpu: undefined },
+};
+
+const poolValues: Input = {
+  template: 'member', min: 1, max: 3, cpu: 60, query: undefined, perMember: undefined, addresses: '192.0.2.11-192.0.2.19/24',
+  gateway: '192.0.2.1', names: ['web.example.net'], warmUp: '2min', drain: '5s', shrinkAfter: '1h', every: '10s',
 };
 
 interface Sample {
@@ -137,6 +143,8 @@ const samples: Record<string, Sample> = {
   deletePrice: { values: { from: '2999-01-01', backdate: true } }, setBudget: { values: { amount: '500' } },
   reportChargeback: { values: { month: '2027-01', by: 'vm' }, words: () => 'report cost --month' },
   exportFocus: { values: { month: 'last', account: 'berlin' }, words: () => 'report cost --focus' },
+  createPool: { values: { ...poolValues, name: 'fresh', project: undefined }, needs: ['cpu'] }, setPool: { values: poolValues },
+  deletePool: { words: ({ name }) => `pool delete ${name} --yes` },
   setTemplate: { words: ({ name }) => `template set ${name} short.json` },
 };
 
