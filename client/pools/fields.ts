@@ -13,8 +13,8 @@ import { field, required, withDefault } from '../input/field.ts';
 import * as kinds from '../input/kinds.ts';
 import { intervalText, listOf, type Duration } from '../parse.ts';
 
-export const poolName =
-  required({ ...kinds.checked(nameField(poolLimits.nameLengthMax, 'web')), json: null });
+export const poolNameField = nameField(poolLimits.nameLengthMax, 'web');
+export const poolName = required({ ...kinds.checked(poolNameField), json: null });
 
 /** Read as text in its largest unit, so that equal times compare equal. */
 function time(least: string, most: string, help: string) {
@@ -58,26 +58,26 @@ export const settingFields = {
   every: withDefault(changeableFields.every, '30s'),
 };
 
-/** The first setting that does not fit the others, and why. */
-export function conflictIn(
+/** Each message names the setting at fault first, by which `apply` finds its line. */
+export function checkSettings(
   { min, max, cpu, query, perMember, addresses, gateway, names = [] }: PoolSettings,
-): readonly [key: keyof PoolSettings, problem: string] | undefined {
+): void {
   const { namedSizeMax } = poolLimits;
-  const rules: readonly [boolean, keyof PoolSettings, string][] = [
-    [min > max, 'min', `${min} is above max, which is ${max}`],
-    [cpu !== undefined && query !== undefined, 'query', 'a pool follows either cpu or a query'],
-    [(query === undefined) !== (perMember === undefined), 'query',
-      'a query and its load per member need each other'],
-    [min < max && (cpu ?? query) === undefined, 'max',
-      'a pool that may grow needs a load to follow: give it cpu or a query'],
-    [min === 0 && max > 0 && cpu !== undefined, 'min',
-      'an empty pool uses no CPU and would never grow: make it 1, or follow a query'],
-    [slotCountOf(addresses) <= max, 'addresses',
-      `the range has ${slotCountOf(addresses)}, but ${max} members and an update need ${max + 1}`],
-    [addresses === undefined && gateway !== undefined, 'gateway', 'it needs addresses'],
-    [addresses === undefined && names.length > 0, 'names', 'they need addresses'],
-    [names.length > 0 && max > namedSizeMax, 'max', `with names it is at most ${namedSizeMax}`],
+  const rules: readonly [isBroken: boolean, problem: string][] = [
+    [min > max, `min ${min} is above max ${max}`],
+    [cpu !== undefined && query !== undefined, 'a pool follows either cpu or a query'],
+    [(query === undefined) !== (perMember === undefined),
+      'query and perMember (--per-member) need each other'],
+    [min < max && (cpu ?? query) === undefined,
+      'max is above min, so the pool needs a load to follow: give it cpu or a query'],
+    [min === 0 && max > 0 && cpu !== undefined,
+      'min 0 needs a query, because an empty pool uses no CPU and would never grow'],
+    [slotCountOf(addresses) <= max, `the range has ${slotCountOf(addresses)} addresses, but ${
+      max} members and an update need ${max + 1}`],
+    [addresses === undefined && gateway !== undefined, 'a gateway needs addresses for the members'],
+    [addresses === undefined && names.length > 0, 'DNS names need addresses for the members'],
+    [names.length > 0 && max > namedSizeMax, `max is at most ${namedSizeMax} with DNS names`],
   ];
-  const broken = rules.find(([isBroken]) => isBroken);
-  return broken && [broken[1], broken[2]];
+  const [, problem] = rules.find(([isBroken]) => isBroken) ?? [];
+  if (problem !== undefined) throw new CodedError('input/invalid', problem);
 }

@@ -53,6 +53,7 @@ export function fakeTemporal(script: Script, writes: object[] = []): Client {
     },
     workflow: { getHandle, start, signalWithStart: start, list: ({ query }: any) => script.list?.(query) ?? [] },
     schedule: {
+      list: () => [],
       create: async (options: object) => writes.push(options),
       getHandle: (scheduleId: string) => ({ delete: async () => writes.push({ scheduleId, kind: 'delete' }) }),
     },

@@ -4,6 +4,7 @@ import type { Kind } from '../kind.ts';
 import { dnsZoneKind } from './dns-zone.ts';
 import { imageKind } from './image.ts';
 import { incidentSettingsKind, siteWatchKind } from './incidents.ts';
+import { poolKind } from './pool.ts';
 import { projectKind } from './project.ts';
 import { ruleSetKind } from './rule-set.ts';
 import { scheduleKind } from './schedule.ts';
@@ -11,7 +12,7 @@ import { templateKind } from './template.ts';
 import { vmKind } from './vm.ts';
 
 export const kinds: readonly Kind[] = [
-  ruleSetKind, dnsZoneKind, imageKind, templateKind, projectKind, vmKind,
+  ruleSetKind, dnsZoneKind, imageKind, templateKind, projectKind, vmKind, poolKind,
   scheduleKind, incidentSettingsKind, siteWatchKind,
 ];
 

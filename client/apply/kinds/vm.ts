@@ -4,6 +4,7 @@ import { CodedError } from '../../../contracts/failures.ts';
 import { isVmName } from '../../../contracts/identity.ts';
 import { diskNameAt } from '../../../contracts/input/vm-request.ts';
 import type { HostView, VmEntry } from '../../../contracts/ownership.ts';
+import { poolOf } from '../../../contracts/pools/pool.ts';
 import { hostLabels, labelOf } from '../../../contracts/placement/rules.ts';
 import type { Cluster } from '../cluster.ts';
 import { anyField, defineKind, held } from '../kind.ts';
@@ -24,8 +25,9 @@ const nothing: Plan = { differences: [], steps: [] };
 /** A recovery plan may give a VM others. */
 const addressKeys = ['address', 'segment', 'gateway', 'nameServers'];
 
-/** Probes of rollouts, and copies of drills. */
-const isGenerated = ({ vm }: VmEntry): boolean => /^(nc-probe-|drill-[0-9a-f]{8}-)/.test(vm);
+/** Probes of rollouts, copies of drills, and members of pools. */
+const isGenerated = ({ vm, spec }: VmEntry): boolean =>
+  poolOf(spec) !== undefined || /^(nc-probe-|drill-[0-9a-f]{8}-)/.test(vm);
 const generated: Hold = { state: 'blocked', reason: 'NovaCron manages this VM itself' };
 
 function foundOf(entry: VmEntry, { hosts }: Cluster): FoundVm {

@@ -1,4 +1,7 @@
 /** A pool behind HAProxy under wrk grows, loses a member, takes a new image and shrinks. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { stringify } from 'yaml';
 import { probeAccelerator } from '../../../infra/doctor/accelerator.ts';
 import { Lab } from '../../lab.ts';
 import type { ScenarioContext, ScenarioResult } from '../scenario.ts';
@@ -8,9 +11,13 @@ import { readPage, startProxy, underLoad, type Requests } from './traffic.ts';
 /** The target is low, because the guests share a few cores with the whole lab. */
 const sizes = { min: 2, max: 3, cpu: 7 };
 
-async function apply({ operations }: PoolStage, spec: object, more = {}): Promise<void> {
-  await operations.setTemplate({ name: 'web', spec });
-  await operations.createPool({ ...webPool, ...sizes, ...more, replace: true });
+async function apply({ lab, novacron }: PoolStage, spec: object, more = {}): Promise<void> {
+  const path = join(lab.directories.data, 'web.yaml');
+  writeFileSync(path, stringify([
+    { kind: 'Template', name: webPool.template, ...spec },
+    { kind: 'Pool', ...webPool, ...sizes, ...more },
+  ]));
+  await novacron('apply', path, '--restart');
 }
 
 async function play(stage: PoolStage, { tell }: ScenarioContext) {

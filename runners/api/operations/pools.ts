@@ -4,7 +4,7 @@ import { readZones } from '../../../client/dns/zones.ts';
 import { readNetwork } from '../../../client/firewall/settings.ts';
 import { readRecord } from '../../../client/ledger/records.ts';
 import { createPool, setPool } from '../../../client/operations/pools/pools.ts';
-import { conflictIn } from '../../../client/pools/fields.ts';
+import { checkSettings } from '../../../client/pools/fields.ts';
 import { changePool, existing } from '../../../client/pools/records.ts';
 import { zoneOf } from '../../../contracts/dns/names.ts';
 import { CodedError } from '../../../contracts/failures.ts';
@@ -18,8 +18,7 @@ import { findProject } from './projects.ts';
 /** Throws if the pool cannot work, and returns what its user should know. */
 async function check(call: Call, pool: Pool): Promise<string[]> {
   const { settings } = pool;
-  const conflict = conflictIn(settings);
-  if (conflict !== undefined) throw new CodedError('input/invalid', conflict.join(': '));
+  checkSettings(settings);
   const zones = await readZones(await call.backend.ledger());
   const outside = settings.names?.find((name) => zoneOf(zones, name) === undefined);
   if (outside !== undefined) throw new CodedError('dns/unknown', `none holds ${outside}`);
