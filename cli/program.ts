@@ -175,6 +175,12 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
   addSiteCommands(program, context);
   addWhyCommand(context);
   addChildCommands({ program, context, onExit: (code) => { run.childCode = code; } });
+  addAccessCommands(program, context);
+  addCompletionCommands(program, context);
+  return groupCommands(program);
+}
+
+function addAccessCommands(program: Command, context: Context): void {
   addLoginCommands(program, context);
   addTokenCommands(program, context);
   addSessionCommands(program, context);
@@ -183,8 +189,6 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
   addProposalCommands(program, context);
   addAuditCommands(program, context);
   addCertCommands(program, context);
-  addCompletionCommands(program, context);
-  return groupCommands(program);
 }
 
 /** The tree without I/O, for the reference and completion. Its actions must not be run. */

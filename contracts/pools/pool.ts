@@ -62,6 +62,8 @@ export interface Member {
   /** From the VM's entry, once that exists. */
   readonly createdAtMs?: number;
   readonly address?: string;
+  /** The code of the last failure to remove it. */
+  readonly failedWith?: string;
 }
 
 /** What DNS is known to hold. */

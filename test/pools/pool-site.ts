@@ -32,7 +32,7 @@ export async function poolSite() {
   const ledger = api.ledger.as({ role: 'control', name: 'control' });
   const world = {
     /** CPU percent of the whole pool. */
-    load: 60, unmeasured: new Set<string>(), silent: new Set<string>(), host: 'h1',
+    load: 60, unmeasured: new Set<string>(), silent: new Set<string>(), host: 'h1', isRemovalBroken: false,
     /** By VM, until it is deleted, or by image. */
     health: new Map<string, string>(),
     /** Runs that were started, with their failure. */
@@ -81,6 +81,7 @@ export async function poolSite() {
       await propose({ kind: 'started', vm, epoch, imageStamp: null, incarnation: randomBytes(16).toString('hex') }, api.ledger.as({ role: 'host', name: host }));
       return;
     }
+    if (world.isRemovalBroken) throw new CodedError('host/unreachable', 'no answer');
     const entry = await ledger.readVm(input.vm);
     if (entry === null || isAnother(entry, expectedVmIn(options)!)) throw new CodedError('vm/unknown', input.vm);
     if (type === 'deleteVm') await remove(entry.vm);

@@ -86,6 +86,18 @@ describe('health', () => {
     expect(await run(12)).toMatchObject({ state: 'steady', servingCount: 4 });
   });
 
+  it('stays stuck while a deletion fails', async () => {
+    const { create, run, world } = await poolSite();
+    await create();
+    world.isRemovalBroken = true;
+    world.health.set('web-1', 'unhealthy');
+    await run(2);
+    await run(20, (pool) => expect(pool).toMatchObject({ servingCount: 2, ...stuck(/web-1 cannot be deleted/) }));
+    expect(world.runs.size).toBeLessThan(10);
+    world.isRemovalBroken = false;
+    expect(await run(11)).toMatchObject({ state: 'steady' });
+  });
+
   it('replaces the members of a lost host unless most hosts are silent, and deletes them at its return', async () => {
     const { create, run, world, vms } = await poolSite();
     await create();
@@ -172,6 +184,16 @@ describe('other VMs', () => {
     expect((await vms()).map(({ vm }) => vm).toSorted()).toEqual(['web-1', 'web-3', 'web-4']);
     expect(world.sent.at(-1)).toEqual({ scheduleId: 'novacron-pool-web', kind: 'delete' });
     for (const of of ['pool', 'pool-state', 'pool-revision'] as const) expect((await ledger.readRecords({ of })).records).toEqual([]);
+  });
+
+  it('include a failed member that somebody has protected', async () => {
+    const { create, run, world, parts, ledger, vms } = await poolSite();
+    await create();
+    vi.spyOn(parts.ledger, 'listVms').mockImplementation(async (query) =>
+      (await ledger.listVms(query as never)).map((one) => (one.vm === 'web-1' ? { ...one, protection: {} } : one)) as never);
+    world.health.set('web-1', 'unhealthy');
+    expect(await run(3)).toMatchObject({ servingCount: 2, ...stuck(/web-1 .* is no member/) });
+    expect(await vms()).toHaveLength(3);
   });
 
   it('survive a deletion that starts after they have taken the member\'s name', async () => {

@@ -9,7 +9,7 @@ const backoffMs = { first: 30_000, most: 600_000 };
 const uncheckedMsMax = 10_000;
 /** A reboot stops a VM for a while, and a runner that restarts is silent. */
 const absenceMsMax = 120_000;
-const removalRetryMs = 60_000;
+const creationMsMax = 3_600_000;
 /** Other failures of a creation, such as a full host, say nothing about the template. */
 const templateFaults: readonly FailureCode[] =
   ['input/invalid', 'vm/image-refused', 'vm/start-failed', 'preflight/boot-file'];
@@ -71,8 +71,10 @@ function noteFailedStart(draft: Draft, member: Member, detail: string, blamesTem
 
 function followCreation(draft: Draft, member: Member, entry: VmEntry | undefined): void {
   const run = draft.seen.runs.get(member.vm) ?? 'absent';
-  if (run === 'running') return;
-  if (typeof run === 'object') {
+  if (run === 'running') {
+    if (draft.ageOf(member) < creationMsMax) return;
+    draft.report(`creating ${member.vm} has taken over an hour; see \`novacron task list\``);
+  } else if (typeof run === 'object') {
     const detail = `${run.message}: ${run.detail}`;
     if (entry === undefined) draft.drop(member, `was not created: ${detail}`);
     else draft.enter(member, 'deleting', `was not created: ${detail}`);
@@ -103,16 +105,18 @@ function followHealth(draft: Draft, member: Member): void {
 }
 
 function followRemoval(draft: Draft, member: Member, { owner }: VmEntry): void {
-  const [{ vm, phase }, run] = [member, draft.seen.runs.get(member.vm)];
+  const [{ vm, phase, failedWith }, run] = [member, draft.seen.runs.get(member.vm)];
   if (draft.seen.silentHosts.has(owner)) {
     draft.report(`${vm} cannot be deleted until its host ${owner} returns`);
-  } else if (typeof run === 'object') {
-    if (run.code !== 'migration/open') {
-      draft.report(`${vm} cannot be deleted: ${run.message}: ${run.detail}`);
-    }
-    // The time is part of the run's id, so this starts another.
-    if (draft.ageOf(member) >= removalRetryMs) draft.enter(member, phase);
-  } else if (run === 'completed') draft.enter(member, 'deleting');
+    return;
+  }
+  if (failedWith !== undefined) draft.report(`${vm} cannot be deleted (${failedWith})`);
+  if (run === 'completed') draft.enter(member, 'deleting');
+  const pauseMs = failedWith === undefined ? backoffMs.first : backoffMs.most;
+  if (typeof run !== 'object' || draft.ageOf(member) < pauseMs) return;
+  if (run.code !== 'migration/open') draft.change(member, { failedWith: run.code });
+  // The time is part of the run's id, so this starts another.
+  draft.enter(member, phase, `was not removed: ${run.message}: ${run.detail}`);
 }
 
 export function followMember(draft: Draft, member: Member): void {
