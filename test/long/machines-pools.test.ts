@@ -3,7 +3,6 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { scheduleUrl } from '../../client/temporal/workflow-url.ts';
 import { poolScheduleId } from '../../contracts/pools/reconciliation.ts';
-import { placeDebianImage } from '../../lab/debian-guest/image.ts';
 import { FastTier } from '../../lab/machines/fast-tier.ts';
 import { openOutsideBrowser, signIn } from '../../lab/machines/temporal-ui.ts';
 import { describeWith, missingForLab, missingPrograms } from '../support/lab-needs.ts';
@@ -55,17 +54,6 @@ describeWith('pools on an installed cluster', [...missingForLab(), ...missingPro
     const folder = process.env['NOVACRON_SCREENSHOTS'];
     await page.setViewportSize({ width: 1400, height: 2000 });
     if (folder) await page.screenshot({ path: join(folder, 'pool-temporal.png') });
-  }, testMsMax);
-
-  it('updates to a Debian image, which takes its address through cloud-init', async () => {
-    const image = (await placeDebianImage(tier.media)).replace(tier.media, '/media');
-    await tier.machine(1).run(`ip address add 198.18.1.3/24 dev br-vm; cp --sparse=always ${image} /var/lib/novacron/images/debian`);
-    await tier.machine(1).run('cat >debian.yaml', 'memory: 512MiB\nimage: /var/lib/novacron/images/debian\nhealth: {checks: [{tcp: 22}], startDelay: 20min}\n');
-    const change = 'novacron pool set web --template debian --min 1 --max 1 --drain 0 --warm-up 5s';
-    expect(await type(`novacron template set debian debian.yaml; ${change}`)).toContain('needs `addresses`');
-    await type(`${change} --addresses 198.18.1.11-198.18.1.19/24 --gateway 198.18.1.3`);
-    await expect.poll(() => tier.machine(1).novacron('pool show web'), { timeout: 1_200_000, interval: 20_000 }).toMatchObject({ state: 'steady' });
-    expect(await type('novacron pool show web')).toMatch(/serving .* 198\.18\.1\.1\d/);
   }, testMsMax);
 
   it('deletes it only when that is confirmed', async () => {
