@@ -175,6 +175,9 @@ export interface StoredState extends StoredHistory {
   readonly provenance?: readonly (readonly [VmName, Provenance])[];
 }
 
+const specOf = (record: VmRecord | undefined): VmEntry['spec'] | undefined =>
+  (record?.entry.phase === 'absent' ? undefined : record?.entry.spec);
+
 const unlessRemoved = (host: HostEntry | undefined): HostEntry | undefined =>
   (host?.removedAtMs === undefined ? host : undefined);
 const ifRemoved = (host: HostEntry | undefined): HostEntry | undefined =>
@@ -185,6 +188,8 @@ export class LedgerState implements LedgerView {
   index = 0;
   epochFloor = 0;
   forgottenEpoch = 0;
+  /** For caches: rises when a VM comes or goes, or may have another spec. It is not stored. */
+  specRevision = 0;
   readonly vms = new Map<VmName, VmRecord>();
   readonly hosts = new Map<HostName, HostEntry>();
   readonly endedMoves = new Map<MigrationId, MigrationRecord>();
@@ -244,6 +249,7 @@ export class LedgerState implements LedgerView {
   apply(change: Omit<Change, 'lease'> & Partial<Pick<Change, 'lease'>>): void {
     if (change.vm !== null) {
       this.noteProvenance(change.vm.entry);
+      if (specOf(change.vm) !== specOf(this.vms.get(change.vm.entry.vm))) this.specRevision += 1;
       this.vms.set(change.vm.entry.vm, change.vm);
       this.vmIndex?.put(change.vm.entry);
       this.tombstones.note(change.vm.entry);

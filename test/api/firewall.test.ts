@@ -1,5 +1,6 @@
 /** Rule sets, isolated projects and `explain`, with a real API server and ledger. */
-import { afterAll, expect, it } from 'vitest';
+import { afterAll, expect, it, vi } from 'vitest';
+import { vmName } from '../../contracts/identity.ts';
 import { parseRange, rangeText } from '../../contracts/firewall/ranges.ts';
 import { hardwareNeeds, hardwareObstacle } from '../../contracts/guest/hardware.ts';
 import { parseVmRequest } from '../../contracts/input/vm-request.ts';
@@ -72,6 +73,32 @@ it('explains which rule decides', async () => {
   for (const [question, answer] of Object.entries(table)) expect(await explain(question), question).toBe(answer);
   await api.admin('PATCH /v1/vms/clerk/labels', { set: { role: 'report' } });
   expect(await explain('clerk db tcp/5432')).toMatch(/^true/);
+});
+
+it('tells a host of each change that reaches its rules, and resolves nothing in between', async () => {
+  const [host, control] = [api.ledger.as({ role: 'host', name: 'h1' }), api.ledger.as({ role: 'control', name: 'control' })];
+  let known: string | null = null;
+  const poll = async () => {
+    const [answer] = await host.readFirewalls([{ vm: 'db', known }]);
+    known = answer?.digest ?? known;
+    return answer?.firewall.rules.flatMap(({ sources }) => sources);
+  };
+  expect(await poll()).toContain('192.0.2.130');
+  await api.admin('POST /v1/hosts/h2/cordon');
+  const select = vi.spyOn(api.ledger.core.state.lookup, 'select');
+  expect([await poll(), select.mock.calls]).toEqual([undefined, []]);
+  await api.admin('PATCH /v1/vms/clerk/labels', { set: { role: 'desk' } });
+  expect(await poll()).not.toContain('192.0.2.130');
+  await api.addVm('temp', { project: 'bank', nics: card('192.0.2.131'), firewall, labels: { role: 'report' } });
+  expect(await poll()).toContain('192.0.2.131');
+  await control.propose([{ kind: 'delete', vm: vmName('temp'), epoch: (await control.readVm(vmName('temp')))!.epoch }]);
+  expect(await poll()).not.toContain('192.0.2.131');
+  await api.admin('PUT /v1/firewall/rule-sets/office', { allow: ['icmp from 198.51.100.1'] });
+  expect(await poll()).toBeUndefined();
+  await api.admin('PATCH /v1/projects/shop/network', { ruleSets: ['office'] });
+  expect(await poll()).toContain('198.51.100.1');
+  await api.admin('PUT /v1/firewall/rule-sets/office', { allow: ['icmp from 198.51.100.2'] });
+  expect(await poll()).toContain('198.51.100.2');
 });
 
 it('keeps a rule set that is in use, and names the VMs that isolation does not cover', async () => {
