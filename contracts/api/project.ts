@@ -18,7 +18,8 @@ export const projectEntry = z.strictObject({
     'a host label with its values, e.g. pool=shop').optional().describe('Absent means any host'),
   segments: z.array(segmentField).max(100).default([]),
   templates: z.array(templateName).max(1_000).default([]),
-  encrypted: z.boolean().optional().describe('Whether its new VMs must be encrypted'),
+  encrypted: z.boolean().optional()
+    .describe('Whether its new VMs must be encrypted; if absent, that stays as it is'),
 });
 export type ProjectEntry = z.infer<typeof projectEntry>;
 

@@ -66,4 +66,8 @@ it('keeps the settings that `project set` leaves out, and refuses likely mistake
   expect(api.ledger.core.state.projects.get('lab')).toEqual({
     name: 'lab', quota: { vmCount: 2, memoryBytes: 2 ** 30 }, hosts: 'pool=lab', segments: [], templates: ['small'], encrypted: true });
   expect((await api.admin('GET /v1/events?limit=1')).body.items[0].input).toEqual({ project: 'lab' });
+  await api.admin('PUT /v1/projects/lab', { quota: { vmCount: 3 } });
+  expect(api.ledger.core.state.projects.get('lab')).toMatchObject({ quota: { vmCount: 3 }, encrypted: true });
+  expect(await run('project set lab --encryption none')).toBe(0);
+  expect(api.ledger.core.state.projects.get('lab')).not.toHaveProperty('encrypted');
 });

@@ -85,6 +85,18 @@ it('keeps a member to its project', async () => {
   expect((await approve(boss, own)).body).toMatchObject({ code: 'proposal/closed', detail: `token:boss has rejected ${own.id}` });
 });
 
+it('hides the proposals of a deleted project from a later one of its name', async () => {
+  const { assistant, as, admin, addVm, ledger } = await oneServer();
+  await admin('PUT /v1/projects/shop', {}).then(() => addVm('db', { project: 'shop' }));
+  const { id } = await assistant.propose('stop_vm', { vm: 'db' });
+  const control = ledger.as({ role: 'control', name: 'control' });
+  await control.propose([{ kind: 'delete', vm: vmName('db'), epoch: (await control.readVm(vmName('db')))!.epoch }]);
+  await admin('DELETE /v1/projects/shop').then(() => admin('PUT /v1/projects/shop', {}));
+  const member = await as('boss', 'operator', 'shop');
+  expect([(await member('GET /v1/proposals')).body.items, (await member(`GET /v1/proposals/${id}`)).status]).toEqual([[], 403]);
+  expect((await admin(`GET /v1/proposals/${id}`)).body.title).toBe('Stop db');
+});
+
 it('refuses input that could not run, or that is not on offer', async () => {
   const { assistant, addVm } = await oneServer();
   await addVm('db');

@@ -118,6 +118,14 @@ describeWith('an assistant', existsSync(python) ? [] : ['Python\'s mcp, which `n
     }
   });
 
+  it('does not drain VMs that have arrived since an approval that an outage has cut off', async () => {
+    const made = await assistant().propose('drain_host', { host: 'host-c' });
+    await changeProposal(one.services, made.id, (old) => ({ ...old, state: 'approved', decidedBy: 'certificate:operator' }));
+    await centre.control.propose([{ kind: 'create', vm: vmName('late'), host: hostName('host-c'), spec: centre.spec('late') }]);
+    expect((await admin(`POST /v1/proposals/${made.id}/approve`)).body.code).toBe('proposal/outdated');
+    expect((await admin('GET /v1/hosts/host-c')).body.cordoned).toBe(false);
+  });
+
   it('does not take up a cancelled drain again, if the server died before it could note the start', async () => {
     const { host } = (await admin('GET /v1/vms/db')).body;
     centre.copyMs = 120_000;

@@ -82,7 +82,8 @@ function ProjectCard({ project, network }: { project: Project; network?: Project
     <Card title={<a href={url`#/search/project=${name}`}>{name}</a>} aside={
       <div class="actions">
         <OperationAction id="setProject" label="Edit" title={`Edit ${name}`}
-          given={(form) => ({ project: name, quota: quotaOf(form) })}>
+          given={(form) => (
+            { project: name, quota: quotaOf(form), encrypted: 'encrypted' in form })}>
           <Settings project={project} />
         </OperationAction>
         {network && <Network {...{ name, network }} />}

@@ -19,7 +19,7 @@ import { done, table, type CommandResult } from '../../output.ts';
 const size = (value: number): string => formatBytes(bytes(value));
 const countSchema = countField(0, 1e9, 10);
 const sizeSchema = sizeField({ min: mib, example: '64GiB' });
-const requirement = z.literal('required', '"required" or "none"');
+const requirement = z.enum(['required', 'none'], '"required" or "none"');
 /** Each quota's option, schema and format. */
 const quotas = {
   vmCount: ['vms', countSchema, String], vcpuCount: ['vcpus', countSchema, String],
@@ -44,8 +44,8 @@ function settingsOf(name: string, options: Options, old?: ProjectEntry) {
     project: name, hosts: setting('hosts', old?.hosts, String),
     segments: setting('segments', old?.segments, listOf),
     templates: setting('templates', old?.templates, listOf),
-    encrypted: setting('encryption', old?.encrypted, (value) =>
-      checkInput({ schema: requirement, value, source: '--encryption' }) === 'required'),
+    encrypted: options['encryption'] === undefined ? undefined : checkInput(
+      { schema: requirement, value: options['encryption'], source: '--encryption' }) === 'required',
     quota: Object.fromEntries(quotaKeys.map((key) => {
       const [option, schema] = quotas[key];
       return [key, setting(option, old?.quota[key],

@@ -31,6 +31,9 @@ const outdated = ({ input: { vm, host } }: Proposal): CodedError =>
   new CodedError('proposal/outdated',
     vm === undefined ? `${host} has other VMs by now` : `${vm} has moved or was replaced`);
 
+const isOutdated = async (call: Call, { operation, input, basis }: Proposal): Promise<boolean> =>
+  basisOf(await changeOf(operation)!.affected(call, input)) !== basis;
+
 /** The proposer's own tokens and logins are the proposer. */
 function refuseProposer({ services, principal }: Call, { proposedBy }: Proposal): void {
   const user = services.logins.userOf(principal);
@@ -74,6 +77,8 @@ async function start(call: Call, attempt: Attempt, proposal: Proposal): Promise<
     if (entry !== undefined && (entry.createdAtMs ?? 0) !== proposal.vmCreatedAtMs) {
       throw outdated(proposal);
     }
+    // A drain that has not started has moved nothing, so any difference is news to the approver.
+    if (row.id === 'drainHost' && await isOutdated(own, proposal)) throw outdated(proposal);
     return row.run(own, input);
   };
   try {
@@ -93,8 +98,8 @@ async function approve(call: Call, id: string, table: readonly Operation[]): Pro
   const { services, http, principal } = call;
   const proposal = await readProposal(services, id);
   const { operation, input, proposedBy } = proposal;
-  const [row, change] = [table.find((one) => one.id === operation), changeOf(operation)];
-  if (row === undefined || change === undefined) {
+  const row = table.find((one) => one.id === operation);
+  if (row === undefined || changeOf(operation) === undefined) {
     throw new CodedError('api/unknown', `this API server is too old to run ${operation}`);
   }
   refuseProposer(call, proposal);
@@ -105,9 +110,9 @@ async function approve(call: Call, id: string, table: readonly Operation[]): Pro
   const check = () => decide(attempt, givenOf(row, input, 'the proposal').path);
   if (proposal.state === 'pending') {
     await check();
-    const isOutdated = basisOf(await change.affected(call, input)) !== proposal.basis;
     // If another approver was first, that is why the VMs have moved.
-    if (isOutdated && (await readProposal(services, id)).state === 'pending') {
+    if (await isOutdated(call, proposal)
+      && (await readProposal(services, id)).state === 'pending') {
       throw outdated(proposal);
     }
   }

@@ -49,6 +49,15 @@ export async function changeProposal(
   return made!;
 }
 
+/** Leaves them to cluster-wide roles, because a later project of that name has other members. */
+export async function detachProposals(store: Store, deletedProject: string): Promise<void> {
+  for (const { id, project } of await readProposals(store)) {
+    if (project !== deletedProject) continue;
+    await changeRecord<Proposal>(await store.backend.ledger(), { of, name: id },
+      (stored) => (stored === undefined ? null : { ...stored, project: undefined }));
+  }
+}
+
 type Wish = Pick<Proposal, 'proposedBy' | 'operation' | 'input' | 'basis'>;
 
 const keyOf = ({ operation, input, basis }: Wish): string =>

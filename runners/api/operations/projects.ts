@@ -16,6 +16,7 @@ import { CodedError } from '../../../contracts/failures.ts';
 import { rethrowOutdatedLedger } from '../../../contracts/outdated-ledger.ts';
 import { projectKey } from '../../../contracts/vm-index/query.ts';
 import { readTemplate, specInProject } from '../../../lib/templates/template.ts';
+import { detachProposals } from '../assistants/records.ts';
 import { forgetBudget } from '../chargeback/price-records.ts';
 import { serve, type Handler } from '../defined.ts';
 import { refuseReservedName } from '../member-limits.ts';
@@ -49,8 +50,9 @@ async function requireTemplates(call: Call, project: Pick<ProjectEntry, 'templat
   if (unknown) throw new CodedError('api/unknown', `no template is named ${unknown}`);
 }
 
-const storeProject = async (call: Call, project: ProjectEntry) => ({
-  changed: await proposeOne(call, { kind: 'set-project', project })
+const storeProject = async (call: Call, { encrypted, ...project }: ProjectEntry) => ({
+  changed: await proposeOne(call,
+    { kind: 'set-project', project: { ...project, ...encrypted && { encrypted } } })
     .catch(rethrowOutdatedLedger('projects')),
 });
 
@@ -75,7 +77,9 @@ export const projectHandlers: readonly Handler[] = [
   }, projectState),
   serve(setProject, async (call, { project: name, ...settings }) => {
     await requireTemplates(call, settings);
-    return storeProject(call, { name, ...settings });
+    // A client of release 0.2.0 does not know the field, and must not lift the requirement.
+    const { encrypted = (await projectState(call, { project: name }))?.encrypted } = settings;
+    return storeProject(call, { name, ...settings, encrypted });
   }, projectState),
   serve(deleteProject, async (call, { project: name }) => {
     await refuseIfPoolUses(call, 'project', name);
@@ -83,6 +87,7 @@ export const projectHandlers: readonly Handler[] = [
     await call.services.tokens.revokeAll(({ project }) => project === name);
     await removeNetwork(call, name);
     await forgetBudget(call, name);
+    await detachProposals(call.services, name);
     return { changed };
   }, projectState),
   serve(listTemplates, async (call) => {
