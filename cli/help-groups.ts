@@ -3,7 +3,7 @@ import type { Command } from 'commander';
 
 const groups = {
   'Set up:': 'init join join-token services upgrade doctor demo completion',
-  'Run VMs:': 'vm image template pool function schedule',
+  'Run VMs:': 'vm image template catalogue pool function schedule',
   'Move VMs:': 'migrate migration evacuation place rebalance cloud',
   'Keep the cluster in files:': 'export diff apply drift',
   'Back up and restore:': 'repository retention protect unprotect backup points restore files',

@@ -18,6 +18,7 @@ import { addProposalCommands } from './commands/api/proposal.ts';
 import { addTaskCommands } from './commands/api/task.ts';
 import { addTokenCommands } from './commands/api/token.ts';
 import { addApplyCommands } from './commands/apply/apply.ts';
+import { addCatalogueCommands } from './commands/apply/catalogue.ts';
 import { addBackupCommands } from './commands/backup.ts';
 import { addCertCommands } from './commands/cert.ts';
 import { addChildCommands, childPrograms } from './commands/children.ts';
@@ -141,6 +142,7 @@ function buildTree({ world, run, backend }: { world: World; run: Run; backend: B
   addVmCommands(program, context);
   addImageCommands(program, context);
   addApplyCommands(program, context);
+  addCatalogueCommands(program, context);
   addMigrateCommand(context);
   addMigrationCommands(program, context);
   addEvacuationCommands(program, context);

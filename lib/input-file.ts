@@ -164,7 +164,9 @@ export const pasteHint = (line: string): string =>
 /** Anything else is read as YAML. */
 export const looksLikeJson = (text: string): boolean => /^\s*(\/[/*]|\{\s*["/}])/.test(text);
 
-function parseText(text: string, file: string, limits: FileLimits): unknown {
+/** The content of a YAML or JSON text; `file` names it in errors. Failure: input/invalid. */
+export function parseInputText(given: string, file: string, limits = usualLimits): unknown {
+  const text = given.replace(/\r\n?/g, '\n');
   let value: unknown;
   try {
     value = looksLikeJson(text) ? parseJson(text) : parseYaml(text, limits.aliasCountMax);
@@ -182,9 +184,9 @@ function parseText(text: string, file: string, limits: FileLimits): unknown {
 
 /** Returns the content of a YAML or JSON file. Failure: input/invalid. */
 export function readInputFile(file: string, limits = usualLimits): unknown {
-  const text = readInputText(file, limits).replace(/\r\n?/g, '\n');
+  const text = readInputText(file, limits);
   const foreign = foreignFormats.find(([pattern]) => pattern.test(text));
-  if (foreign === undefined) return parseText(text, file, limits);
+  if (foreign === undefined) return parseInputText(text, file, limits);
   throw invalid(file, `this is ${foreign[1]}, not a spec (docs/reference/vm-spec.md). `
     + 'Use `novacron vm import FILE` for libvirt, Proxmox and OVF, or create the VM from its disk: '
     + '`novacron vm create NAME --image DISK --memory 2G`');

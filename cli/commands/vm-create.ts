@@ -38,7 +38,7 @@ const specOptions = {
 } as const;
 type SpecOptions = { readonly [Key in keyof typeof specOptions]?: string | undefined }
   & { readonly guestAgent?: boolean; readonly label?: readonly string[] } & PlacementFlags
-  & { readonly encrypted?: boolean };
+  & { readonly encrypted?: boolean; readonly screen?: boolean };
 
 export type CreateOptions = SpecOptions & { readonly name?: string; readonly spec?: string };
 
@@ -53,6 +53,7 @@ export function addCreateOptions(command: Command): Command {
   return command
     .addOption(new Option('--guest-agent', 'add a channel for qemu-guest-agent').conflicts('spec'))
     .addOption(new Option('--encrypted', 'encrypt its files on hosts').conflicts('spec'))
+    .addOption(new Option('--screen', 'add a video card and VNC').conflicts('spec'))
     .option('--spec <file>', 'YAML or JSON spec instead of the options above');
 }
 
@@ -73,7 +74,7 @@ function readKeys(file: string): string {
 }
 
 function specOfOptions(options: CreateOptions, folder: string): unknown {
-  const { sshKey, userData, autonomy, guestAgent, encrypted, label } = options;
+  const { sshKey, userData, autonomy, guestAgent, encrypted, screen, label } = options;
   const cloudInitUserData = sshKey === undefined
     ? userData && readInputText(absolutePath(userData, folder))
     : readKeys(absolutePath(sshKey, folder));
@@ -81,6 +82,7 @@ function specOfOptions(options: CreateOptions, folder: string): unknown {
   return checkInput({ schema: vmRequest, source: 'vm create', fieldName, value: {
     ...specOfChoices({ ...options, cloudInitUserData }), autonomy, guestAgent, encrypted,
     labels: label && labelChangesOf(label), placement: placementOf(options),
+    ...screen && { screen },
   } });
 }
 

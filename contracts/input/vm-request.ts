@@ -37,7 +37,8 @@ export const ipAddress = z.string('an IP address without a prefix length, e.g. 1
 const memorySize = sizeField({ min: limits.memoryBytesMin, max: limits.memoryBytesMax,
   example: '2GiB', textStep: mib })
   .refine((size) => size % mib === 0, 'a whole number of MiB, e.g. "2GiB"');
-const diskSize = sizeField({ min: mib, max: limits.diskBytesMax, example: '20GiB', textStep: mib });
+export const diskSize =
+  sizeField({ min: mib, max: limits.diskBytesMax, example: '20GiB', textStep: mib });
 
 /** Reports a key that is given under both its short and its long name. */
 function refuseBoth(value: Record<string, unknown>, keys: [string, string], context: Context) {
@@ -116,7 +117,7 @@ const kernelBoot = z.strictObject({
     `one line of up to ${limits.commandLineLengthMax} ASCII characters, e.g. "console=ttyS0"`)
     .max(limits.commandLineLengthMax).default(''),
 });
-const diskBoot = z.strictObject({
+export const diskBoot = z.strictObject({
   kind: z.literal('disk'),
   firmware: z.enum(['bios', 'uefi']).default('bios'),
   cloudInitUserData: z.string(

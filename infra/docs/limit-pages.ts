@@ -4,17 +4,20 @@ import { dirname, join } from 'node:path';
 /** Texts by their paths below docs/. */
 export type Manual = ReadonlyMap<string, string>;
 
+const ofClusters =
+  'operations|design|guides/(apply|assist|catalogue|chargeback|editors|encryption|pools)';
+
 const lists = [
   {
     path: 'limitations.md', heading: 'Limits',
-    from: /^(?!operations|design|guides\/(apply|assist|chargeback|editors|encryption|pools))/,
+    from: new RegExp(`^(?!${ofClusters})`),
     preface: '# Limitations\n\nEach heading leads to the page that explains the subject. See also '
       + 'the [limitations of clusters and storage](cluster-limitations.md), the '
       + '[known issues](known-issues.md), and [what has not been run](not-run.md).',
   },
   {
     path: 'cluster-limitations.md', heading: 'Limits',
-    from: /^(operations|design|guides\/(apply|assist|chargeback|editors|encryption|pools))/,
+    from: new RegExp(`^(${ofClusters})`),
     preface: '# Limitations of clusters and storage\n\n'
       + 'Those of VMs, migration and recovery are in [another list](limitations.md).',
   },

@@ -14,7 +14,7 @@ import { run } from './run.ts';
 /** Files that are not compiled. */
 export const assets = [
   'README.md', 'CHANGELOG.md', 'LICENSE', 'SECURITY.md', 'docs/**/*.{md,svg,png}', 'examples/*.*',
-  'examples/functions/*', 'build/workflows.js', 'native/generated/index.{js,d.ts}', 'infra/host/*',
+  'examples/*/*', 'build/workflows.js', 'native/generated/index.{js,d.ts}', 'infra/host/*',
   'lab/guest/**', 'lab/debian-guest/*.sh', 'runners/host/*/*.sh', 'lab/bench/*/*.txt',
   'training/*.{py,yml}', 'training/{models,traces}/**',
   'infra/monitoring/**/*.{yaml,json}', 'build/web/*', 'infra/{ansible,helm}/**',

@@ -35,6 +35,7 @@ const leftOut: Readonly<Record<string, string>> = {
   'site check': 'checks a local file',
   'image list': 'reads local files; `host images` asks the runners',
   'image delete': 'removes a local file; `host delete-image` asks a runner',
+  'catalogue': 'reads files or a URL on this machine, and passes their documents to `apply`',
   'vm import': 'reads local files',
   'vm export': 'writes local files',
   'serverless': 'builds a local file, and names programs for Temporal to run',

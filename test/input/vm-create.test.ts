@@ -55,6 +55,10 @@ describe('vm create', () => {
       { sizeBytes: 32 * gib, sourceImage: null }, { name: 'cd', cdrom: true, sourceImage: '/images/debian.iso' }] });
   });
 
+  it('adds a screen to an image only when asked', async () => {
+    expect([(await create([...short, '--screen'])).input?.spec.screen, (await create(short)).input?.spec.screen]).toEqual([true, undefined]);
+  });
+
   it('warns that --image makes an ISO the hard disk', async () => {
     const { input, stderr } = await create(['web', '--image', '/images/debian.ISO', '--memory', '2G']);
     expect([input?.spec.disks?.length, stderr]).toEqual([1, expect.stringContaining('use --iso')]);

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import os
+import ssl
 import sys
 
 import httpx2
@@ -12,8 +13,9 @@ from mcp.client.streamable_http import streamable_http_client
 
 async def main(url: str, mode: str, calls: str) -> None:
     headers = {"Authorization": f"Bearer {os.environ['NOVACRON_TOKEN']}"}
+    trust = ssl.create_default_context()
     async with (
-        httpx2.AsyncClient(headers=headers, timeout=60, trust_env=False) as http,
+        httpx2.AsyncClient(headers=headers, timeout=60, trust_env=False, verify=trust) as http,
         Client(streamable_http_client(url, http_client=http), mode=mode) as client,
     ):
         tools = [tool.name for tool in (await client.list_tools()).tools]

@@ -9,7 +9,7 @@ import { imageUpload, imageUrl, type HostImages } from '../../../contracts/statu
 import { readImages } from '../../host-status/inventory.ts';
 import { anyField, defineKind, documentOf, held, type Found } from '../kind.ts';
 
-const checksumField = z.preprocess(
+export const checksumField = z.preprocess(
   fromText((text) => text.toLowerCase().replace(/^sha(256|512):/, '')),
   imageUpload.shape.checksum).optional();
 
