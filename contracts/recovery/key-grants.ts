@@ -28,10 +28,9 @@ export type PointSearch = Parameters<RestoreHostActivities['findPoint']>[0];
 export interface KeyGrantActivities {
   /** Searches in place of `host`, which then needs no keys. Null if the host has to search. */
   findPointForHost(input: PointSearch & { readonly host: HostName }): Promise<FoundPoint | null>;
-  /** Lasts while the host owns `copy`; without one, long enough to prepare a recovery. */
-  grantKeys(input: {
-    readonly host: HostName; readonly vm: VmName; readonly copy?: VmName;
-    /** The host reads points, and gets no key for the VM's own files. */
-    readonly onlyReads?: true;
-  }): Promise<void>;
+  /** Only the purpose `recovery`, which is the default, also opens the VM's own files. */
+  grantKeys(input: { readonly host: HostName; readonly vm: VmName } & (
+    | { readonly purpose?: 'search' | 'recovery' }
+    /** Lasts while the host owns this copy. */
+    | { readonly copy: VmName })): Promise<void>;
 }

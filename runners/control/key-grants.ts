@@ -88,10 +88,13 @@ export function withKeyGrants(
   const { grantSalvage, ...activities } = codedActivities<KeyGrantActivities & {
     readonly grantSalvage: (survey: VmSurvey) => Promise<void>;
   }>({
-    grantKeys: ({ host, vm, copy, onlyReads }) => withHeartbeat(async () => {
-      const untilMs = Date.now() + lifeMs.recovery;
-      if (onlyReads) return grants.add({ host, vm, purpose: 'search', untilMs });
-      if (copy === undefined) return grants.addTimed('recovery', { host, vm });
+    grantKeys: ({ host, vm, ...wanted }) => withHeartbeat(async () => {
+      if (!('copy' in wanted)) {
+        // A drill reads a whole point, which can take as long as a recovery.
+        const untilMs = Date.now() + lifeMs.recovery;
+        return grants.add({ host, vm, purpose: wanted.purpose ?? 'recovery', untilMs });
+      }
+      const { copy } = wanted;
       const entry = await ledger.readVm(copy);
       if (entry === null) throw new CodedError('vm/unknown', copy);
       const { createdAtMs } = entry;

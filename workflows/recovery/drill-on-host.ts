@@ -135,7 +135,7 @@ class HostDrill {
     const copy = this.#copies.get(vm);
     if (copy === undefined) return;
     // A VM whose boot was skipped has no copy that would give the host its keys.
-    if (!this.#granted.has(vm) && grantsKeys()) await grantKeys({ host, vm, onlyReads: true });
+    if (!this.#granted.has(vm) && grantsKeys()) await grantKeys({ host, vm, purpose: 'search' });
     await this.timeline.step(vm, 'verify point', () => restoreSteps(host).verifyPoint(copy.source));
     this.#note(vm, { verified: true });
   }
