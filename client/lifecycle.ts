@@ -19,7 +19,7 @@ export type LifecycleRun = Run<LifecycleOutcome, CreateProgress>;
 export interface StepListeners {
   /** Called once Temporal has the request. */
   readonly onWaiting?: ((step: string) => void) | undefined;
-  /** Called about twice a second while a creation copies or converts a source image. */
+  /** Called about twice a second while a creation copies an image, or an edit encrypts a disk. */
   readonly onProgress?: ((progress: CreateProgress) => void) | undefined;
 }
 

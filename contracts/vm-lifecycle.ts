@@ -223,11 +223,13 @@ export interface VmStep {
   readonly createdAtMs?: number | undefined;
 }
 
-/** Heartbeat detail of `createVmFiles` while it copies or converts a source image. */
+/** Heartbeat detail of `createVmFiles` while it copies an image, and of `applyEdit`. */
 export interface CreateProgress {
   readonly disk: string;
   /** The image that the host is fetching; `disk` is then empty. */
   readonly fetching?: string;
+  /** An edit is writing the encrypted copy of `disk`. */
+  readonly encrypting?: true;
   readonly percent: number;
 }
 /** Result of `createVmFiles`; older runners return nothing. */

@@ -13,7 +13,7 @@ export const listOperations = servedOperation({
 /** Migrations, drills and the like have their own operations, with their own rights. */
 export const cancelCreation = servedOperation({
   route: 'POST /v1/operations/{operation}/cancel', command: 'task cancel <operation>',
-  summary: 'Cancel the creation of a VM, and remove what it has made',
+  summary: 'Cancel the creation or the encryption of a VM, and remove what it has made',
   access: 'operate', resource: 'operation', inProjects: true, output: change,
   input: { operation: required({ ...kinds.checked(pathParameters.operation), json: null }) },
 });

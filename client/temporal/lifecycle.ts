@@ -49,6 +49,7 @@ export const lifecycleWorkflow = <Step extends LifecycleStep>(
   repeat: step === 'failover' ? 'join' : 'once',
   summary: (input) => `${step} ${vmOf(input)}`,
   ...(step === 'create' && { progress: heartbeatOf<CreateProgress>('createVmFiles') }),
+  ...(step === 'edit' && { progress: heartbeatOf<CreateProgress>('applyEdit') }),
 });
 
 /** Waits for the failover that ended this epoch, from any caller. */

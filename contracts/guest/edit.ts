@@ -61,7 +61,10 @@ export interface EditControlActivities {
 type HostState = Pick<LifecycleCompleted, 'runState' | 'incarnation'>;
 
 export interface EditHostActivities {
-  /** Checks the spec and writes its new disks aside. Failures: preflight/*, vm/image-refused. */
+  /**
+   * Checks the spec and writes its new disks aside. A spec without `encrypted` ends a running
+   * conversion. Failures: preflight/*, vm/image-refused.
+   */
   prepareEdit(input: VmStep & SpecWithImages): Promise<void>;
   /** Makes the VM's files and VMM match the ledger, and drops what was written aside. */
   applyEdit(input: VmStep & Pick<EditVmInput, 'discardDisks'>): Promise<void>;
@@ -133,6 +136,12 @@ export function editedRequest(spec: VmSpec, changes: SpecChanges): VmRequest {
   return parseVmRequest({ ...draft, disks, nics: asList(draft['nics']) }, 'the edited spec');
 }
 
+/** What is left of an edit whose encryption has failed or was cancelled. */
+export function withoutConversion({ encrypted: _, ...after }: VmSpec, before: VmSpec): VmSpec {
+  return { ...after, disks: after.disks.map((disk) =>
+    ({ ...disk, format: (before.disks.find(({ name }) => name === disk.name) ?? disk).format })) };
+}
+
 /** Returns why the change would lose data, or null. The ledger checks this too. */
 export function editObstacle(
   before: VmSpec, after: VmSpec, discardDisks: readonly string[] = [],
@@ -152,7 +161,9 @@ export function editObstacle(
     if (next.sizeBytes < disk.sizeBytes) {
       return `disk ${disk.name} would shrink from ${formatBytes(disk.sizeBytes)}`;
     }
-    const converted = after.encrypted ? { ...disk, format: 'qcow2' } : disk;
+    // A conversion changes the format, and one that has failed changes it back.
+    const format = after.encrypted ? 'qcow2' : (before.encrypted ? next : disk).format;
+    const converted = { ...disk, format };
     if (storage(next) !== storage(converted) || next.cdrom !== disk.cdrom
       || (disk.volume !== 'local' && next.sizeBytes > disk.sizeBytes)) {
       return `disk ${disk.name} keeps its image, format and volume; only a local disk can grow`;

@@ -28,7 +28,7 @@ import {
 } from './disk/restore-record.ts';
 import { keepSnapshotDisks } from './disk/snapshot-disks.ts';
 import { makeDirectory, readTail } from './durable-file.ts';
-import { finishConversion } from './encryption/conversion.ts';
+import { Conversions, finishConversion } from './encryption/conversion.ts';
 import { dropVault } from './encryption/vault.ts';
 import { VmKeys } from './encryption/vm-keys.ts';
 import {
@@ -87,6 +87,7 @@ interface Launch {
 export class Hypervisor {
   readonly isolatedSegments: IsolatedSegments;
   readonly keys: VmKeys;
+  readonly conversions = new Conversions();
   readonly #config: HypervisorConfig;
   readonly #log: Logger;
   readonly #connections = new MonitorConnections((vm) => this.#onVmmGone(vm));

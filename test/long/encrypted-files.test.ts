@@ -17,7 +17,6 @@ import { DiskCapture, newMark } from '../../runners/host/recovery/replication/di
 import { imageFiles, sideFiles } from '../../runners/host/recovery/replication/vm-files.ts';
 import { advanceFill } from '../../runners/hypervisor/disk/fill.ts';
 import { pointSocket, restoreRecordPath } from '../../runners/hypervisor/disk/restore-record.ts';
-import { encryptFiles } from '../../runners/hypervisor/encryption/conversion.ts';
 import { dropVault } from '../../runners/hypervisor/encryption/vault.ts';
 import { diskBackendPath } from '../../runners/hypervisor/hardware/disk-backends.ts';
 import type { Hypervisor } from '../../runners/hypervisor/hypervisor.ts';
@@ -120,7 +119,7 @@ for (const [version, probe, missing] of [
     expect(await filesWith(vm, data, userData)).toHaveLength(3);
     const old = join(bench.directory, 'old');
     await runCommand(['cp', '-a', paths.directory, old]);
-    await encryptFiles({ config: host.config, paths, uid, before }, await host.keys.fetch(vm));
+    await host.conversions.run({ config: host.config, paths, uid, before }, await host.keys.fetch(vm));
     const expectConverted = async (): Promise<void> => {
       expect(await host.spec(vm)).toMatchObject({ encrypted: true, boot: { cloudInitUserData: userData } });
       expect((await readStopped(vm)).equals(Buffer.alloc(sizeBytes, data))).toBe(true);

@@ -64,10 +64,11 @@ export const More = ({ children }: Parent) =>
 
 /** A creation reports the disk that it copies, or the image that it fetches. */
 export function Progress({ operation }: { operation: Operation }) {
-  const { disk, fetching, isReconnecting, percent = operation.percent } =
+  const { disk, fetching, encrypting, isReconnecting, percent = operation.percent } =
     { ...operation.progress } as Partial<CreateProgress & { isReconnecting: true }>;
   const step = isReconnecting ? 'Reconnecting'
-    : fetching ? `Fetching ${fetching}` : disk ? `Copying ${disk}` : 'Working';
+    : fetching ? `Fetching ${fetching}`
+      : disk ? `${encrypting ? 'Encrypting' : 'Copying'} ${disk}` : 'Working';
   return (
     <div class="field whole">
       <progress aria-label="Progress" max={100} value={percent} />

@@ -1,6 +1,6 @@
 /** Day-two operations on a VM: a new spec, a reboot, and its logs. */
 import { patched, setWorkflowOptions } from '@temporalio/workflow';
-import { editObstacle, type EditVmInput } from '../../contracts/guest/edit.ts';
+import { editObstacle, withoutConversion, type EditVmInput } from '../../contracts/guest/edit.ts';
 import { restartReasons, specDifferences } from '../../contracts/guest/spec-versions.ts';
 import type { HostName } from '../../contracts/identity.ts';
 import { completeSpec } from '../../contracts/input/vm-defaults.ts';
@@ -88,7 +88,18 @@ async function edit(input: EditVmInput): Promise<LifecycleOutcome> {
     const commit = async (place: { host: HostName; epoch: number }): Promise<void> => {
       await controlSteps.commitEdit(
         { ...step, epoch: place.epoch, spec, specVersion, ...(mode && { mode }) });
-      await creationSteps(place.host).applyEdit({ ...step, discardDisks });
+      try {
+        await creationSteps(place.host).applyEdit({ ...step, discardDisks });
+      } catch (error) {
+        if (!spec.encrypted || plan.spec.encrypted) throw error;
+        // Otherwise each start would begin the conversion again, and the VM would stay down.
+        run.undo.push('end the conversion', async () => {
+          const plain = { ...step, epoch: place.epoch, spec: withoutConversion(spec, plan.spec) };
+          await creationSteps(place.host).prepareEdit(plain);
+          await controlSteps.commitEdit({ ...plain, specVersion: specVersion + 1 });
+        });
+        throw error;
+      }
     };
     const made = { changes: specDifferences(plan.spec, spec) };
     if (reasons.length === 0) await commit(plan);

@@ -55,9 +55,12 @@ export async function lifecycle(
   const onWaiting = (step: string): void =>
     world.stderr.write(`${step}: waiting for the workers; Ctrl-C leaves it running\n`);
   let shown = '';
-  const onProgress: StepListeners['onProgress'] = ({ disk, fetching, percent }) => {
-    const line = `  ${fetching ? `fetching ${fetching}` : `disk ${disk}`}: ${percent} %\n`;
-    if (shown === '') world.stderr.write('  to cancel, delete the VM\n');
+  const onProgress: StepListeners['onProgress'] = ({ disk, fetching, encrypting, percent }) => {
+    const what = fetching ? `fetching ${fetching}`
+      : `${encrypting ? 'encrypting' : 'disk'} ${disk}`;
+    const line = `  ${what}: ${percent} %\n`;
+    const how = encrypting ? 'use `novacron task list` and `task cancel`' : 'delete the VM';
+    if (shown === '') world.stderr.write(`  to cancel, ${how}\n`);
     if (line !== shown) world.stderr.write(line);
     shown = line;
   };

@@ -5,11 +5,13 @@ import { streamSSE } from 'hono/streaming';
 import type { Backend } from '../../../client/backend.ts';
 import type { ResultOf } from '../../../client/definition.ts';
 import { cancelCreation, listOperations } from '../../../client/operations/tasks.ts';
+import { heartbeatOf } from '../../../client/temporal/heartbeat.ts';
 import { operationView, type OperationView } from '../../../contracts/api/resources.ts';
 import { repairNamesType } from '../../../contracts/dns/activities.ts';
 import { CodedError } from '../../../contracts/failures.ts';
+import { editVmType } from '../../../contracts/guest/edit.ts';
 import { readOnlyWorkflows } from '../../../contracts/run-end.ts';
-import { createVmType } from '../../../contracts/vm-lifecycle.ts';
+import { createVmType, type CreateProgress } from '../../../contracts/vm-lifecycle.ts';
 import { serve, type Handler } from '../defined.ts';
 import { afterResponse } from '../limits/caller-limits.ts';
 import { httpOperation, type Call, type Operation } from '../operation.ts';
@@ -73,9 +75,14 @@ export const runHandlers: readonly Handler[] = [
   }),
   serve(cancelCreation, async ({ backend }, { operation }) => {
     const { type, status, workflowId, runId } = await findRun(backend, operation);
-    if (type !== createVmType) throw new CodedError('input/invalid', `${workflowId} creates no VM`);
+    const client = await backend.temporal();
     const changed = status.name === 'RUNNING';
-    if (changed) await (await backend.temporal()).workflow.getHandle(workflowId, runId).cancel();
+    const progress = changed && type === editVmType
+      ? await heartbeatOf<CreateProgress>('applyEdit')(client, workflowId) : null;
+    if (type !== createVmType && !progress?.encrypting) {
+      throw new CodedError('input/invalid', `${workflowId} is not creating or encrypting a VM`);
+    }
+    if (changed) await client.workflow.getHandle(workflowId, runId).cancel();
     return { changed };
   }),
 ];

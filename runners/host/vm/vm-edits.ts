@@ -9,9 +9,7 @@ import { withFirewallOf, withUserDataOf } from '../../../contracts/guest/spec-ve
 import type { VmName } from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import type { VmSpec } from '../../../contracts/runner.ts';
-import {
-  encryptFiles, finishConversion, requireConvertible,
-} from '../../hypervisor/encryption/conversion.ts';
+import { finishConversion, requireConvertible } from '../../hypervisor/encryption/conversion.ts';
 import { applyLiveEdit, withLiveChanges } from '../../hypervisor/hardware/live-edit.ts';
 import {
   applySpecEdit, dropDisksAside, writeDisksAside, writeSpec, type SpecEdit,
@@ -40,7 +38,7 @@ export async function followEdits(
   if (isDeepStrictEqual(edit.before, edit.after)) return;
   await replication.suspended(entry.vm, async () => {
     const before = edit.after.encrypted && !edit.before.encrypted
-      ? await encryptFiles(edit, await hypervisor.keys.fetch(entry.vm)) : edit.before;
+      ? await hypervisor.conversions.run(edit, await hypervisor.keys.fetch(entry.vm)) : edit.before;
     await applySpecEdit({ ...edit, before });
   });
 }
@@ -56,10 +54,9 @@ async function prepare(edit: SpecEdit): Promise<void> {
 
 /** Gives kept disks the addresses and the firewall that their recovery has recorded. */
 export async function followCards(hypervisor: Hypervisor, { vm, spec }: VmEntry): Promise<void> {
-  await hypervisor.keys.unlock(vm);
-  const edit = await editOf(hypervisor, vm,
-    withFirewallOf({ ...await hypervisor.spec(vm), nics: spec.nics }, spec));
-  if (!isDeepStrictEqual(edit.before, edit.after)) await writeSpec(edit);
+  const edit = await editOf(hypervisor, vm, spec);
+  const after = withFirewallOf({ ...edit.before, nics: spec.nics }, spec);
+  if (!isDeepStrictEqual(edit.before, after)) await writeSpec({ ...edit, after });
 }
 
 const furtherAddresses = ({ nics }: VmSpec): string[] => nics.flatMap(
@@ -109,6 +106,22 @@ function requireFit({ facts, offer, host }: HostContext, spec: VmSpec): void {
   }
 }
 
+async function apply(
+  context: HostContext, entry: VmEntry, discardDisks: readonly string[],
+): Promise<void> {
+  const [{ hypervisor }, { vm }] = [context, entry];
+  if (await hypervisor.vmmPid(vm) === null) {
+    if (entry.phase === 'owned') await followEdits(context, entry);
+  } else if (entry.desired === 'running') await followLiveEdits(context, entry);
+  await dropDisksAside(hypervisor.paths(vm));
+  // Only on request: the spec of a restored ledger can lack a disk, too.
+  for (const name of discardDisks.filter((one) => !one.includes('/'))) {
+    const kept = [...entry.spec.disks, ...(await hypervisor.spec(vm)).disks];
+    if (kept.some((disk) => disk.name === name)) continue;
+    await rm(diskPath(hypervisor.paths(vm), name), { force: true });
+  }
+}
+
 export function editSteps(
   context: HostContext, turns: VmMutex, ownEntry: (vm: VmName) => Promise<VmEntry>,
 ): Steps<EditHostActivities> {
@@ -116,25 +129,21 @@ export function editSteps(
   return {
     prepareEdit: async ({ vm, spec, imageSources }, { signal }) => {
       requireFit(context, spec);
+      if (!spec.encrypted) hypervisor.conversions.cancel(vm);
       await fetchImages(context, { vm, imageSources, signal });
       await turns.take(vm, async () => {
         await ownEntry(vm);
         await prepare(await editOf(hypervisor, vm, hypervisor.checkedSpec(spec)));
       });
     },
-    applyEdit: ({ vm, discardDisks = [] }) => turns.take(vm, async () => {
-      const entry = await ownEntry(vm);
-      if (await hypervisor.vmmPid(vm) === null) {
-        if (entry.phase === 'owned') await followEdits(context, entry);
-      } else if (entry.desired === 'running') await followLiveEdits(context, entry);
-      await dropDisksAside(hypervisor.paths(vm));
-      // Only on request: the spec of a restored ledger can lack a disk, too.
-      for (const name of discardDisks.filter((one) => !one.includes('/'))) {
-        const kept = [...entry.spec.disks, ...(await hypervisor.spec(vm)).disks];
-        if (kept.some((disk) => disk.name === name)) continue;
-        await rm(diskPath(hypervisor.paths(vm), name), { force: true });
-      }
-    }),
+    applyEdit: ({ vm, discardDisks = [] }, { signal, reportProgress }) => {
+      reportProgress?.(() => hypervisor.conversions.progress(vm));
+      return turns.take(vm, async () => {
+        // An attempt that has waited behind a cancelled conversion must not begin it again.
+        signal.throwIfAborted();
+        await apply(context, await ownEntry(vm), discardDisks);
+      });
+    },
     readVmLogs: async ({ vm }) => {
       const { runState, incarnation } = await hypervisor.look(vm);
       return { runState, incarnation, logs: await readLogs(context, vm) };

@@ -185,7 +185,10 @@ async function convert(
 ): Promise<void> {
   await makeEmptyDisk({ disk, path }, tool);
   const to = ownImage(tool, path);
-  await runImg(tool, ['convert', '-p', '-n', '--target-is-zero', '-O', disk.format, from, to], {
+  // After a crash of the runner it would go on filling a deleted file, and keep the source locked.
+  const imgCommand = ['setpriv', '--pdeathsig=KILL', ...tool.qemu.imgCommand];
+  const words = ['convert', '-p', '-n', '--target-is-zero', '-O', disk.format, from, to];
+  await runImg({ ...tool, qemu: { ...tool.qemu, imgCommand } }, words, {
     failureText: 'it cannot be converted',
     onOutput: (text) => {
       const percent = [...text.matchAll(/\(([\d.]+)\/100%\)/g)].at(-1)?.[1];

@@ -11,6 +11,7 @@ import type { VmName } from '../../../contracts/identity.ts';
 import { limits } from '../../../contracts/limits.ts';
 import { localDisks, type VmSpec } from '../../../contracts/runner.ts';
 import { formatBytes } from '../../../contracts/units.ts';
+import type { CreateProgress } from '../../../contracts/vm-lifecycle.ts';
 import { copyImage, imageContext, measureQcow2, snapshotCountOf } from '../disk/image.ts';
 import { requireRestoreComplete } from '../disk/restore-record.ts';
 import { flushDirectory, flushTree, readTailBytes, writeDurably } from '../durable-file.ts';
@@ -37,7 +38,6 @@ export async function requireConvertible(conversion: Conversion): Promise<void> 
   const { config, paths, uid, before } = conversion;
   requireRestoreComplete(before.name, paths);
   await requireTmpfs(config.memoryDirectory);
-  await rm(inner(paths, 'encrypting').directory, { recursive: true, force: true });
   let neededBytes = limits.diskReserveBytes;
   for (const { name, format } of localDisks(before)) {
     const path = diskPath(paths, name);
@@ -54,8 +54,38 @@ export async function requireConvertible(conversion: Conversion): Promise<void> 
     + `${formatBytes(bavail * bsize)} free on ${config.host}`);
 }
 
-/** Returns the spec that the files match afterwards. */
-export async function encryptFiles(conversion: Conversion, key: VaultKey): Promise<VmSpec> {
+interface Running {
+  readonly abort: AbortController;
+  progress: CreateProgress | null;
+}
+
+/** A conversion can take hours, so it outlives the activity attempt that has begun it. */
+export class Conversions {
+  readonly #running = new Map<string, Running>();
+
+  /** Returns the spec that the files match afterwards. The caller holds the VM's mutex. */
+  run(conversion: Conversion, key: VaultKey): Promise<VmSpec> {
+    const { name } = conversion.before;
+    const running = { abort: new AbortController(), progress: null };
+    this.#running.set(name, running);
+    return encryptFiles(conversion, key, running).finally(() => this.#running.delete(name));
+  }
+
+  progress(vm: VmName): CreateProgress | null {
+    return this.#running.get(vm)?.progress ?? null;
+  }
+
+  /** No effect after the commit. */
+  cancel(vm: VmName): void {
+    this.#running.get(vm)?.abort.abort(
+      new CodedError('migration/cancelled', `the encryption of ${vm} was cancelled`));
+  }
+}
+
+async function encryptFiles(
+  conversion: Conversion, key: VaultKey, running: Running,
+): Promise<VmSpec> {
+  const { signal } = running.abort;
   const { config, paths, uid, before } = conversion;
   await requireConvertible(conversion);
   const disks = before.disks.map((disk) => ({ ...disk, format: 'qcow2' as const }));
@@ -63,9 +93,13 @@ export async function encryptFiles(conversion: Conversion, key: VaultKey): Promi
   try {
     await makeVmDirectory(next, spec, { uid, gid: uid, key });
     for (const { name, format, sizeBytes } of before.disks) {
+      const onProgress = (part: number): void => {
+        running.progress = { disk: name, encrypting: true, percent: Math.floor(part * 100) };
+      };
+      onProgress(0);
       await copyImage({ format, path: diskPath(paths, name) },
         { disk: { format: 'qcow2', sizeBytes }, path: diskPath(next, name) },
-        imageContext(config, { paths: next, uid }));
+        { ...imageContext(config, { paths: next, uid }), signal, onProgress });
     }
     for (const file of ['seed', 'firmwareVars', 'tpmState'] as const) {
       if (!existsSync(paths[file])) continue;
@@ -73,10 +107,12 @@ export async function encryptFiles(conversion: Conversion, key: VaultKey): Promi
       await writeDurably(next[file], await storedForm(next, file, content), { uid });
     }
     await flushTree(next.directory);
+    signal.throwIfAborted();
   } catch (error) {
-    await dropVault(next);
-    await rm(next.directory, { recursive: true, force: true });
-    throw error;
+    await dropUncommitted(paths);
+    if (!(error instanceof CodedError) || error.code !== 'vm/image-refused') throw error;
+    throw new CodedError(/no space left/i.test(error.detail) ? 'disk/full' : 'host/files',
+      `disk ${running.progress?.disk} of ${spec.name} on ${config.host}: ${error.detail}`, error);
   }
   await rename(next.directory, inner(paths, 'encrypted').directory);
   await flushDirectory(paths.directory);
@@ -84,8 +120,15 @@ export async function encryptFiles(conversion: Conversion, key: VaultKey): Promi
   return spec;
 }
 
-/** Moves the files of a committed conversion into place. No effect without one. */
+async function dropUncommitted(paths: VmPaths): Promise<void> {
+  const next = inner(paths, 'encrypting');
+  await dropVault(next);
+  await rm(next.directory, { recursive: true, force: true });
+}
+
+/** Moves the files of a committed conversion into place, or removes those of an interrupted one. */
 export async function finishConversion(paths: VmPaths): Promise<void> {
+  await dropUncommitted(paths);
   const next = inner(paths, 'encrypted');
   if (!existsSync(next.directory)) return;
   const copies = (await readdir(paths.directory)).filter((name) => name.endsWith('.copy'));
