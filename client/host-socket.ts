@@ -37,6 +37,8 @@ export const shutdownFlagName = 'shutdown';
 
 const vm = z.string().refine(
   isVmName, "1 to 40 of a-z, 0-9 and '-', starting with a letter");
+/** A folder in `vms/.unclaimed`. */
+export const unclaimedName = /^[a-z][a-z0-9-]{0,39}\.\d{1,16}$/;
 /** Requests of the local socket. */
 export const localRequest = z.discriminatedUnion('op', [
   z.strictObject({ version: z.literal(1), op: z.literal('list') }),
@@ -54,6 +56,9 @@ export const localRequest = z.discriminatedUnion('op', [
   imageUpload.extend({ version: z.literal(1), op: z.literal('upload') }),
   z.strictObject({ version: z.literal(1), op: z.literal('delete-image'), path: z.string() }),
   z.strictObject({ version: z.literal(1), op: z.literal('files'), vm }),
+  z.strictObject({
+    version: z.literal(1), op: z.literal('unlock'), name: z.string().regex(unclaimedName),
+  }),
   z.strictObject({ version: z.literal(1), op: z.literal('baselines') }),
   z.strictObject({
     version: z.literal(1), op: z.literal('profile'), durationMs: z.int().min(1).max(profileMsMax),
@@ -153,6 +158,7 @@ const answerOf = {
   shutdown: z.strictObject({ version: z.literal(1), ok: z.literal(true),
     vms: z.array(guestShutdown) }),
   read: z.strictObject({ version: z.literal(1), ok: z.literal(true), answer: z.unknown() }),
+  unlock: agreed.extend({ keyPath: z.string() }),
   profile: agreed.extend({ profile: localProfile }),
   files: localVmFiles.extend({ version: z.literal(1), ok: z.literal(true) }),
   baselines: z.strictObject({ version: z.literal(1), ok: z.literal(true),

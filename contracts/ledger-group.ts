@@ -74,8 +74,11 @@ export interface LedgerKeeping {
   readRecords(query: RecordQuery): Promise<RecordSet>;
   /** Leaves out the VMs whose digest is known. Failures: ownership/role, ownership/outdated. */
   readFirewalls(queries: readonly FirewallQuery[]): Promise<readonly FirewallAnswer[]>;
-  /** The key of an encrypted VM, for its host. Failures: vm/locked, ownership/role. */
-  readVmKey(vm: VmName): Promise<string>;
+  /**
+   * For a host: the key for new files of an encrypted VM, or the one that existing files name.
+   * Failures: vm/locked, ownership/role.
+   */
+  readVmKey(vm: VmName, keyId?: string): Promise<VmKey>;
   /** Returns null for a single ledger process. */
   readGroup(): Promise<LedgerGroupView | null>;
   /**
@@ -134,3 +137,9 @@ const behindCountMax = 100;
 
 export const keepsUp = ({ silentForMs, behind }: LedgerMemberView): boolean =>
   silentForMs <= memberSilentMsMax && behind <= behindCountMax;
+
+export interface VmKey {
+  readonly key: string;
+  /** Stored beside the files: the VM's `createdAtMs` and a digest of the key. */
+  readonly id: string;
+}

@@ -10,7 +10,9 @@ import type { HostJournal } from '../../contracts/edge/journal.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import type { VmName } from '../../contracts/identity.ts';
 import type { HeldVm, RestoreView } from '../../contracts/ledger/restore.ts';
-import type { LedgerGroupView, LedgerKeeping, OwnerProof } from '../../contracts/ledger-group.ts';
+import type {
+  LedgerGroupView, LedgerKeeping, OwnerProof, VmKey,
+} from '../../contracts/ledger-group.ts';
 import type {
   HostView, Ledger, MigrationEnd, Verdict, VmEntry,
 } from '../../contracts/ownership.ts';
@@ -106,7 +108,7 @@ const ledgerOf = (client: LedgerClient): Ledger & LedgerKeeping => ({
   listRepositories: async (vm) =>
     (await client.ask({ op: 'read-repositories', vm }).catch(ifOutdated(null))
       ?? await client.ask({ op: 'list-repositories' })) as RepositoryEntry[],
-  readVmKey: async (vm) => (await client.ask({ op: 'read-vm-key', vm }))[0] as string,
+  readVmKey: async (vm, keyId) => (await client.ask({ op: 'read-vm-key', vm, keyId }))[0] as VmKey,
   listProjects: async () => await client.ask({ op: 'list-projects' }) as ProjectEntry[],
   readRecords: async (query) => {
     const [revision, ...records] = await client.ask({ op: 'read-records', ...query });

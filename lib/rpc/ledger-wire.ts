@@ -38,7 +38,8 @@ export type WirePosition = z.infer<typeof wirePosition>;
 export const clientMessage = z.discriminatedUnion('op', [
   z.strictObject({ ...base, op: z.literal('propose'), events: z.unknown() }),
   z.strictObject({ ...base, op: z.literal('read-vm'), vm: name }),
-  z.strictObject({ ...base, op: z.literal('read-vm-key'), vm: name }),
+  z.strictObject({
+    ...base, op: z.literal('read-vm-key'), vm: name, keyId: z.string().max(100).optional() }),
   z.strictObject({ ...base, op: z.literal('list-vms') }),
   z.strictObject({
     ...base, op: z.literal('select-vms'), form: z.enum(['whole', 'summary']),

@@ -159,6 +159,7 @@ export class HostRunner {
       stopVm: ({ vm, graceMs }) => this.#stopLocally(vm, graceMs),
       vmFiles: async ({ vm }) =>
         stoppedFiles(this.#context.hypervisor, await this.vms.ownEntry(vm)),
+      unlockUnclaimed: (name) => this.#context.hypervisor.keys.unlockUnclaimed(name),
       profile: (durationMs) =>
         takeProfile(join(this.#context.config.runtimeDir, 'runner.cpuprofile'), durationMs),
       listBaselines: async () => baselinesByVm(await this.#context.baselines.list()),

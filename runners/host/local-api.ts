@@ -47,6 +47,8 @@ export interface LocalHostOperations extends Pick<FunctionActivities, 'invokeFun
   stopVm(input: { readonly vm: VmName; readonly graceMs: number }): Promise<VmRunState>;
   /** Names the files of a stopped VM that this host owns. */
   vmFiles(input: { readonly vm: VmName }): Promise<LocalVmFiles>;
+  /** Gets the key of files that were set aside, and returns its path. Failure: vm/locked. */
+  unlockUnclaimed(name: string): Promise<string>;
   /** Samples the runner's main thread, and writes the profile to a file. */
   profile(durationMs: number): Promise<LocalProfile>;
   /** Lists the baselines of VMs that left this host. */
@@ -140,6 +142,9 @@ async function perform(
     }
     case 'files': {
       return send(socket, { ok: true, ...await operations.vmFiles({ vm: vmName(request.vm) }) });
+    }
+    case 'unlock': {
+      return send(socket, { ok: true, keyPath: await operations.unlockUnclaimed(request.name) });
     }
     case 'profile': {
       return send(socket, { ok: true, profile: await operations.profile(request.durationMs) });

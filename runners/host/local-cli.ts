@@ -4,7 +4,7 @@
  * Temporal. Exit codes: 0 ok, 1 internal, 2 usage, 3 refused, 6 the runner is unreachable.
  */
 import { rm } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Command, CommanderError, Option } from 'commander';
 import { CodedError, failureReport, readFailure } from '../../contracts/failures.ts';
@@ -14,7 +14,7 @@ import type { VmName } from '../../contracts/identity.ts';
 import { formatBytes } from '../../contracts/units.ts';
 import type { Bytes } from '../../contracts/units.ts';
 import {
-  askHost, attachConsole, openConsoleStream, profileMsMax, shutdownFlagName,
+  askHost, attachConsole, openConsoleStream, profileMsMax, shutdownFlagName, unclaimedName,
 } from '../../client/host-socket.ts';
 
 /** Where the systemd unit puts the runtime directory. */
@@ -114,6 +114,18 @@ async function baselines(
   }
 }
 
+async function unlock(folder: string, { socket, json }: Options): Promise<void> {
+  const name = basename(folder);
+  if (!unclaimedName.test(name)) {
+    throw new CodedError('input/invalid', `${JSON.stringify(name.slice(0, 80))}: name a folder in `
+      + 'vms/.unclaimed, such as web.1767225600000');
+  }
+  const { keyPath } =
+    await askHost({ socketPath: socket, request: { version: 1, op: 'unlock', name } });
+  if (json === true) return printJson('unlock', { keyPath });
+  process.stdout.write(`the key is in ${keyPath}; delete that file when you are done\n`);
+}
+
 function readGraceMs(grace: string): number {
   const graceMs = Math.round(Number(grace) * 1_000);
   if (Number.isFinite(graceMs) && graceMs >= 0) return graceMs;
@@ -197,6 +209,9 @@ export function hostProgram(): Command {
   program.command('status')
     .description('show the runner, its health checks, open migrations and gossip view')
     .action(() => status(options()));
+  program.command('unlock').argument('<folder>', 'a folder in vms/.unclaimed')
+    .description('get the key of an encrypted VM whose files were set aside')
+    .action((folder: string) => unlock(folder, options()));
   program.command('finish')
     .description('stop the runner for an upgrade: refuse new migrations and wait for the '
       + 'open ones')

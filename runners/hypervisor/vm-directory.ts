@@ -19,7 +19,7 @@ import {
 import { localDisks, vmSpec, type VmSpec } from '../../contracts/runner.ts';
 import { flushDirectory, readChecked, writeDurably } from './durable-file.ts';
 import {
-  dropVault, keyIdOf, openVault, storeSecrets, vaultPaths, withoutSecrets, withSecrets,
+  dropVault, openVault, storeSecrets, vaultPaths, withoutSecrets, withSecrets,
   type VaultKey, type VaultPaths,
 } from './encryption/vault.ts';
 
@@ -181,7 +181,7 @@ export async function makeVmDirectory(
     // A vault without its directory is of an earlier VM.
     await rm(owner.key.folder, { recursive: true, force: true });
     await openVault(paths, owner.key, owner.uid);
-    await writeDurably(paths.keyId, keyIdOf(owner.key.key));
+    await writeDurably(paths.keyId, owner.key.id);
   }
   for (const own of [...owner.key ? [] : [paths.runDirectory], paths.disksDirectory]) {
     await mkdir(own, { mode: 0o700 });

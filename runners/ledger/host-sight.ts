@@ -48,12 +48,15 @@ function mayHaveKeys(state: LedgerState, host: string, vm: VmName, nowMs: number
   return grantsFor(state, host, vm, nowMs).length > 0;
 }
 
-/** Whether the host gets the key of the VM's own files. A copy of the VM has another key. */
+/** Whether the host gets the key for new files of the VM. A copy of the VM has another key. */
+export const mayEncrypt = (host: string, entry: VmEntry): boolean =>
+  // Without an owner too: a VM that arrives from another site needs its disks before the commit.
+  runsOn(host, entry) || (entry.phase === 'preparing' && entry.target === host);
+
+/** Whether the host gets the key of files that it has under this name. */
 export function mayUnlock(state: LedgerState, host: string, vm: VmName, nowMs: number): boolean {
   const entry = state.vm(vm)?.entry;
-  // Without an owner too: a VM that arrives from another site needs its disks before the commit.
-  if (entry?.phase === 'preparing' && entry.target === host) return true;
-  if (entry !== undefined && runsOn(host, entry)) return true;
+  if (entry !== undefined && mayEncrypt(host, entry)) return true;
   // A former owner saves its last writes, or patches the disks that it kept for a failback.
   return grantsFor(state, host, vm, nowMs)
     .some(({ purpose }) => purpose === 'salvage' || purpose === 'recovery');

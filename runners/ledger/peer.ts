@@ -194,7 +194,7 @@ export class LedgerPeer {
       case 'read-vm':
         this.session?.requireShown(message.vm as VmName);
         return [this.shownWithPermit(this.core.readVm(message.vm as VmName))];
-      case 'read-vm-key': return [await this.vmKey(message.vm as VmName)];
+      case 'read-vm-key': return [await this.vmKey(message.vm as VmName, message.keyId)];
       case 'volume-permits': return message.queries.map(({ vm, known }) =>
         (this.core.state.history.isHeld(vm as VmName) ? null
           : this.permits.permitOf(this.core.state.vm(vm as VmName), known)));
@@ -248,10 +248,10 @@ export class LedgerPeer {
     }
   }
 
-  private vmKey(vm: VmName): Promise<string> {
+  private vmKey(vm: VmName, keyId?: string): ReturnType<typeof vmKeyFor> {
     const session = this.hostSession('read-vm-key');
     session.requireShown(vm);
-    return vmKeyFor(this.core, session.host, vm);
+    return vmKeyFor(this.core, session.host, vm, keyId);
   }
 
   private repositories(vm?: VmName): readonly RepositoryEntry[] {

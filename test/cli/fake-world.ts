@@ -330,7 +330,7 @@ function backendOf(on: Scene): Backend {
       listProjects: async () => [],
       readRecords: async () => ({ revision: '0', records: [] }), readFirewalls: async () => [],
       readJournal: async () => null,
-      readVmKey: async () => '',
+      readVmKey: async () => ({ key: '', id: '' }),
       volumePermits: async (queries) => queries.map(() => null),
       reportHealth: async () => null,
       updateCopy: async () => [],

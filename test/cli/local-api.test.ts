@@ -43,6 +43,7 @@ const operations: LocalHostOperations = {
   listBaselines: async () => [
     { vm: 'web', memoryBytes: 1 << 30, diskBytes: 1 << 20, keptAtMs: Date.UTC(2026, 0, 2) }],
   profile: (durationMs) => takeProfile(join(dir, 'runner.cpuprofile'), durationMs),
+  unlockUnclaimed: async (name) => `${name}/vault/key`,
   clearBaselines: async ({ vm }) => (vm === null ? 2_048 : 1_024),
   // A guest that answers in capitals, and hangs up at "bye".
   consoleHistory: async () => '',

@@ -38,7 +38,7 @@ for (const [version, probe, missing] of [
   beforeAll(async () => {
     bench = new HypervisorBench();
     host = await bench.host('h1', { qemu: (await probe())! });
-    host.keys.useSource(async () => key);
+    host.keys.useSource(async () => ({ key, id: '1-0' }));
   });
   afterAll(() => bench?.dispose());
 
@@ -146,7 +146,8 @@ for (const [version, probe, missing] of [
     await dropVault(paths);
     await expect(readStopped(vm)).rejects.toMatchObject({ code: 'vm/locked' });
     key = randomBytes(32).toString('hex');
-    await expect(start(vm)).rejects.toMatchObject({ code: 'vm/locked', detail: expect.stringContaining('need the key') });
+    await expect(start(vm)).rejects.toMatchObject({ detail: expect.stringContaining('Invalid password') });
+    await dropVault(paths);
     key = ownKey;
     await start(vm);
     await host.killVm(vm);

@@ -5,6 +5,7 @@ import { projectEntry } from '../../contracts/api/project.ts';
 import { vmName, type HostName, type Identity } from '../../contracts/identity.ts';
 import type { LedgerKeeping } from '../../contracts/ledger-group.ts';
 import type { Ledger, LedgerEvent } from '../../contracts/ownership.ts';
+import { deriveVmKey } from '../../runners/ledger/records/vm-keys.ts';
 import {
   asHost, control, facts, hostA, hostB, hostKey, moveId, must, servedLedger, spec, vm,
 } from '../support/ledger-fixtures.ts';
@@ -22,7 +23,7 @@ async function site() {
       [{ kind: 'join-host', publicKeyPem: hostKey(host).publicKeyPem, facts: facts(host) }]));
   }
   return { as, propose: (event: LedgerEvent) => must(as(control).propose([event])),
-    keyOn: (host: HostName, of = vm) => as(asHost(host)).readVmKey(of) };
+    keyOn: (host: HostName, of = vm, id?: string) => as(asHost(host)).readVmKey(of, id) };
 }
 
 it("gives a VM's key to its owner and to the target of an open migration, and to nobody else", async () => {
@@ -33,8 +34,8 @@ it("gives a VM's key to its owner and to the target of an open migration, and to
   }
   // Both ask before the ledger has its secret.
   const [key, otherKey] = await Promise.all([keyOn(hostA), keyOn(hostA, other)]);
-  expect(key).toMatch(/^[0-9a-f]{64}$/);
-  expect(otherKey).not.toBe(key);
+  expect(key.key).toMatch(/^[0-9a-f]{64}$/);
+  expect(otherKey.key).not.toBe(key.key);
   expect([await keyOn(hostA), await keyOn(hostA, other)]).toEqual([key, otherKey]);
   await expect(keyOn(hostB)).rejects.toMatchObject(locked);
   for (const identity of [control, operator, asHost(hostA)]) {
@@ -44,7 +45,7 @@ it("gives a VM's key to its owner and to the target of an open migration, and to
 
   const move = { vm, epoch: 1, migration: moveId('one') };
   await propose({ kind: 'prepare', ...move, target: hostB, postCopyAllowed: false, commitDelegated: true, offline: true });
-  expect(await keyOn(hostB)).toBe(key);
+  expect(await keyOn(hostB)).toEqual(key);
   await expect(keyOn(hostB, other)).rejects.toMatchObject(locked);
   await propose({ kind: 'abort', ...move, reason: 'a test' });
   await expect(keyOn(hostB)).rejects.toMatchObject(locked);
@@ -52,7 +53,30 @@ it("gives a VM's key to its owner and to the target of an open migration, and to
   // A host that may read the VM's points does not get the key of its files.
   await writeRecord(as(control), { of: 'key-grant', name: 'one', ifVersion: 0,
     value: { host: hostB, vm, purpose: 'search', untilMs: Date.now() + 60_000 } });
-  await expect(keyOn(hostB)).rejects.toMatchObject(locked);
+  await expect(keyOn(hostB, vm, key.id)).rejects.toMatchObject(locked);
+});
+
+it('gives a later VM of the same name another key, and a former host only that of its files', async () => {
+  const { as, propose, keyOn } = await site();
+  await propose({ kind: 'create', vm, host: hostA, spec: spec({ encrypted: true }) });
+  const first = await keyOn(hostA);
+  await propose({ kind: 'desire', vm, epoch: 1, desired: 'stopped' });
+  await propose({ kind: 'delete', vm, epoch: 1 });
+  await propose({ kind: 'create', vm, host: hostB, spec: spec({ encrypted: true }) });
+  const second = await keyOn(hostB);
+  expect(second.key).not.toBe(first.key);
+  await expect(keyOn(hostA, vm, first.id)).rejects.toMatchObject(locked);
+  await writeRecord(as(control), { of: 'key-grant', name: 'one', ifVersion: 0,
+    value: { host: hostA, vm, purpose: 'salvage', untilMs: Date.now() + 60_000 } });
+  expect(await keyOn(hostA, vm, first.id)).toEqual(first);
+  for (const id of [undefined, '', second.id.replace(/-.*/, '-0')]) {
+    await expect(keyOn(hostA, vm, id)).rejects.toMatchObject(locked);
+  }
+});
+
+it('derives the keys that stored disks need', () => {
+  expect(deriveVmKey(Buffer.alloc(32), other, 1767225600000)).toEqual({
+    key: '4e6800c1ea848f2aa411c8042a9562024b2431ded2cfa19f749aebac9e2b01e7', id: '1767225600000-49974b663129d9e5eb094f83eb1cd69b' });
 });
 
 it('refuses a new VM that is not encrypted in a project that demands it', async () => {

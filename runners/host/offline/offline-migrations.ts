@@ -73,7 +73,7 @@ export class OfflineMigrations {
       await hypervisor.keys.unlock(vm);
       const [spec, { uid }] = await Promise.all([hypervisor.spec(vm), hypervisor.identity(vm)]);
       // The files travel as they are, so the key that the target gets must open them.
-      if (spec.encrypted) await hypervisor.keys.fetchMatching(vm);
+      if (spec.encrypted) await hypervisor.keys.requireCurrent(vm);
       else if (entry.spec.encrypted) {
         throw new CodedError('input/invalid',
           `the files of ${vm} are not encrypted yet; start it once, which encrypts them`);

@@ -23,7 +23,7 @@ import { writeGenerationId } from '../../hypervisor/hardware/generation-id.ts';
 import { restoreStateFiles } from '../../hypervisor/hardware/state-files.ts';
 import { runProgram } from '../../hypervisor/run-program.ts';
 import { diskPath } from '../../hypervisor/vm-directory.ts';
-import { writeOrigin } from '../../hypervisor/disk/vm-origin.ts';
+import { holdsNamesake, writeOrigin } from '../../hypervisor/disk/vm-origin.ts';
 import type { HostContext } from '../host-context.ts';
 import { readEntry } from '../migration/ledger-steps.ts';
 import { followCards } from '../vm/vm-edits.ts';
@@ -208,9 +208,12 @@ export class HostRecovery {
     }
     return restores.withPoint(source, signal, async (reader) => {
       const { disks } = reader.point;
+      // A VM that the ledger has deleted is recovered under a new key.
+      const hasOldKey = spec.encrypted
+        && (entry === null || await holdsNamesake(hypervisor.paths(vm), entry));
       const isUsable = (entry?.owner ?? host) === host && sharedDisks(spec).length === 0
         && record.protection.id === source.vm && spec.encrypted === reader.point.spec.encrypted
-        && await readRestoreRecord(hypervisor.paths(vm)) === null
+        && !hasOldKey && await readRestoreRecord(hypervisor.paths(vm)) === null
         && spec.disks.length === Object.keys(disks).length
         && spec.disks.every(({ name, sizeBytes }) => disks[name] === sizeBytes);
       if (!isUsable) return tryBoot(reader).then(() => vms.remove(vm)).then(() => null);

@@ -205,7 +205,7 @@ async function openOwnership(
   let leases: LeaseKeeper | null = null;
   const files = vmFilesOf(parts.hypervisor, async (vm) => leases?.leftMs(vm) ?? 0);
   const joined = await joinLedger(parts.config, { ...parts, files });
-  parts.hypervisor.keys.useSource((vm) => joined.ledger.readVmKey(vm));
+  parts.hypervisor.keys.useSource((vm, keyId) => joined.ledger.readVmKey(vm, keyId));
   const gates = await openGates({ ...parts, ledger: joined.ledger });
   leases = gates.leases;
   return { ...joined, ...gates };

@@ -39,9 +39,11 @@ export async function refuseNamesake(paths: VmPaths, origin: VmOrigin): Promise<
     + 'there; wait for its creation, or delete it and create it again');
 }
 
+export const unclaimedFolder = (vmsDirectory: string): string => join(vmsDirectory, '.unclaimed');
+
 /** Returns the new path. Only root can enter it, because another VM will get the files' uid. */
 export async function moveToUnclaimed({ directory }: VmPaths): Promise<string> {
-  const folder = join(dirname(directory), '.unclaimed');
+  const folder = unclaimedFolder(dirname(directory));
   const keptPath = join(folder, `${basename(directory)}.${Date.now()}`);
   await makeDirectory(folder, 0o700);
   await rename(directory, keptPath);

@@ -8,6 +8,7 @@ import { existsSync } from 'node:fs';
 import { chmod, chown, mkdir, readFile, readlink, rm, statfs, symlink } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { CodedError } from '../../../contracts/failures.ts';
+import type { VmKey } from '../../../contracts/ledger-group.ts';
 import type { VmSpec } from '../../../contracts/runner.ts';
 import { writeDurably } from '../durable-file.ts';
 
@@ -30,8 +31,7 @@ export const vaultPaths = (directory: string): VaultPaths => ({
   keyId: join(directory, 'key-id'), userData: join(directory, 'user-data.encrypted'),
 });
 
-export interface VaultKey {
-  readonly key: string;
+export interface VaultKey extends VmKey {
   /** The real path of the vault. */
   readonly folder: string;
 }
@@ -40,9 +40,8 @@ const tmpfsMagic = 0x01021994;
 const [nonceBytes, tagBytes] = [12, 16];
 
 /** The labels are part of the stored format. */
-export const subkey = (key: string, label: 'id' | 'tpm' | 'user-data'): Buffer =>
+export const subkey = (key: string, label: 'tpm' | 'user-data'): Buffer =>
   createHmac('sha256', key).update(label).digest();
-export const keyIdOf = (key: string): string => subkey(key, 'id').toString('hex', 0, 8);
 
 export const isEncrypted = (paths: VaultPaths): boolean => existsSync(paths.keyId);
 export const isLocked = (paths: VaultPaths): boolean =>
@@ -70,7 +69,7 @@ export async function requireTmpfs(memoryDirectory: string): Promise<void> {
 
 /** Fills the vault and links it into the VM's directory. Idempotent. Failure: host/files. */
 export async function openVault(
-  paths: VaultPaths, { key, folder }: VaultKey, uid: number,
+  paths: VaultPaths, { key, folder }: Omit<VaultKey, 'id'>, uid: number,
 ): Promise<void> {
   await mkdir(dirname(folder), { recursive: true });
   await chmod(dirname(folder), 0o711);

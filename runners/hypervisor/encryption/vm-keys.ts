@@ -7,14 +7,20 @@ import { readFile, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { CodedError } from '../../../contracts/failures.ts';
 import type { VmName } from '../../../contracts/identity.ts';
+import type { LedgerKeeping } from '../../../contracts/ledger-group.ts';
 import { isAutonomous } from '../../../contracts/runner.ts';
+import { unclaimedFolder } from '../disk/vm-origin.ts';
 import { writeDurably } from '../durable-file.ts';
 import type { HypervisorConfig } from '../hypervisor-config.ts';
 import { runProgram } from '../run-program.ts';
 import { readSpec, vmPaths, type VmPaths } from '../vm-directory.ts';
-import { isEncrypted, isLocked, keyIdOf, openVault, type VaultKey } from './vault.ts';
+import {
+  isEncrypted, isLocked, openVault, vaultPaths, type VaultKey, type VaultPaths,
+} from './vault.ts';
 
-export type KeySource = (vm: VmName) => Promise<string>;
+export type KeySource = LedgerKeeping['readVmKey'];
+
+const readKeyId = ({ keyId }: VaultPaths): Promise<string> => readFile(keyId, 'utf8');
 
 export const sealedKeyPath = ({ directory }: VmPaths): string => join(directory, 'key.sealed');
 
@@ -33,19 +39,28 @@ export class VmKeys {
     this.#source = source;
   }
 
-  /** The key for new files. Failures: vm/locked, ownership/unreachable. */
-  async fetch(vm: VmName): Promise<VaultKey> {
+  /** Without `keyId`, the key for new files. Failures: vm/locked, ownership/unreachable. */
+  async fetch(vm: VmName, keyId?: string): Promise<VaultKey> {
     if (this.#source === null) throw new CodedError('vm/locked', `nothing has the key of ${vm}`);
-    return { key: await this.#source(vm), folder: this.#folderOf(vm) };
+    return { ...await this.#source(vm, keyId), folder: this.#folderOf(vm) };
   }
 
-  /** Like `fetch`, but only if that is the key of the VM's files. */
-  async fetchMatching(vm: VmName): Promise<VaultKey> {
-    const found = await this.fetch(vm);
-    const id = await readFile(this.#paths(vm).keyId, 'utf8');
-    if (keyIdOf(found.key) === id) return found;
-    throw new CodedError('vm/locked', `the files of ${vm} on ${this.#config.host} need the key ${
-      id}, but this ledger has ${keyIdOf(found.key)}; it is not the one that they were made with`);
+  /** Checks that the key which another host would get opens the VM's files. Failures as `fetch`. */
+  async requireCurrent(vm: VmName): Promise<void> {
+    if ((await this.fetch(vm)).id === await readKeyId(this.#paths(vm))) return;
+    throw new CodedError('vm/locked', `the files of ${vm} on ${this.#config.host} have another key `
+      + 'than the ledger gives for it now; start it and migrate it live, which encrypts it again');
+  }
+
+  /** Gives root the key of files that were set aside as `VM.TIME`, and returns its path. */
+  async unlockUnclaimed(name: string): Promise<string> {
+    const paths = vaultPaths(join(unclaimedFolder(this.#config.vmsDirectory), name));
+    if (!isEncrypted(paths)) {
+      throw new CodedError('input/invalid', `${paths.directory} holds no encrypted VM`);
+    }
+    const { key } = await this.fetch(name.split('.')[0] as VmName, await readKeyId(paths));
+    await openVault(paths, { key, folder: this.#folderOf(name) }, 0);
+    return paths.key;
   }
 
   /** No effect on a VM that is not encrypted. Failures as `fetch`. */
@@ -60,7 +75,7 @@ export class VmKeys {
   async #unlock(vm: VmName): Promise<void> {
     const paths = this.#paths(vm);
     const unsealed = await this.#unseal(vm);
-    const key = unsealed ?? await this.fetchMatching(vm).catch((error: unknown) => {
+    const key = unsealed ?? await this.fetch(vm, await readKeyId(paths)).catch((error: unknown) => {
       if (!this.#waiting.has(vm)) {
         this.#config.logger.warn({ vm, error: String(error) }, 'the VM waits for its key');
       }
@@ -89,7 +104,7 @@ export class VmKeys {
     }
   }
 
-  async #unseal(vm: VmName): Promise<VaultKey | null> {
+  async #unseal(vm: VmName): Promise<Omit<VaultKey, 'id'> | null> {
     const path = sealedKeyPath(this.#paths(vm));
     if (!existsSync(path)) return null;
     try {
@@ -116,7 +131,7 @@ export class VmKeys {
     return vmPaths(this.#config.vmsDirectory, vm);
   }
 
-  #folderOf(vm: VmName): string {
-    return join(this.#config.memoryDirectory, '.vaults', vm);
+  #folderOf(name: string): string {
+    return join(this.#config.memoryDirectory, '.vaults', name);
   }
 }
