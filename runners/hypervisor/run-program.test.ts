@@ -21,3 +21,16 @@ it('never returns cut-off output when this process stalls beyond the time limit'
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 300);
   await expect(output).rejects.toMatchObject({ code: 'host/files' });
 });
+
+it('throws the reason of a cancellation only when the program has ended', async () => {
+  const [abort, reason] = [new AbortController(), new Error('cancelled')];
+  let pid = 0;
+  await expect(runProgram(['sh', '-c', 'trap "" TERM; echo $$; exec sleep 60'], {
+    failure: 'host/files', signal: abort.signal,
+    onOutput: (text) => {
+      pid = Number(text);
+      abort.abort(reason);
+    },
+  })).rejects.toBe(reason);
+  expect(() => process.kill(pid, 0)).toThrow('ESRCH');
+});

@@ -17,7 +17,7 @@ export interface ProgramOptions {
   readonly environment?: Readonly<Record<string, string>>;
   /** 0 means no limit. */
   readonly timeoutMs?: number;
-  /** Kills the program; the call then throws the signal's reason. */
+  /** Kills the program; once it has ended, the call throws the signal's reason. */
   readonly signal?: AbortSignal | undefined;
   /** Receives stdout as it is written. */
   readonly onOutput?: (text: string) => void;
@@ -36,18 +36,25 @@ export interface ProgramOptions {
 export function runProgram(argv: readonly string[], options: ProgramOptions): Promise<string> {
   const [program = '', ...args] = argv;
   return new Promise((resolve, reject) => {
+    options.signal?.throwIfAborted();
+    // With its own `signal`, execFile sends SIGTERM and returns while the program still has locks.
+    const abort = (): void => {
+      child.kill('SIGKILL');
+      child.stdout?.destroy();
+      child.stderr?.destroy();
+    };
     const child = execFile(
       program,
       args,
       {
         timeout: options.timeoutMs ?? programTimeoutMsDefault,
         maxBuffer: outputBytesMax,
-        signal: options.signal,
         killSignal: 'SIGKILL',
         env: { ...process.env, ...options.environment },
         ...(options.uid === undefined ? {} : { uid: options.uid, gid: options.gid ?? options.uid }),
       },
       (error, stdout, stderr) => {
+        options.signal?.removeEventListener('abort', abort);
         const isAnswer =
           error !== null &&
           typeof error.code === 'number' &&
@@ -68,6 +75,7 @@ export function runProgram(argv: readonly string[], options: ProgramOptions): Pr
         );
       },
     );
+    options.signal?.addEventListener('abort', abort);
     if (options.onOutput !== undefined) child.stdout?.on('data', options.onOutput);
     // A conversion of an image is not in a hurry, as what this process itself does is.
     if (child.pid !== undefined && options.isUrgent !== true) takeOrdinaryPriority(child.pid);
