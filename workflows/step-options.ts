@@ -78,9 +78,13 @@ export const hostSteps = (host: HostName): HostSteps =>
  * Creating a VM's disks takes as long as its images need. The heartbeat detects a dead host, and
  * the attempts cover about two minutes of failures.
  */
-export const creationSteps = (host: HostName): HostSteps => onHost(host, {
-  retry: { ...retry, maximumAttempts: 45 }, startToCloseTimeout: '30 days',
-});
+const copying =
+  { retry: { ...retry, maximumAttempts: 45 }, startToCloseTimeout: '30 days' } as const;
+export const creationSteps = (host: HostName): HostSteps => onHost(host, copying);
+
+/** The VM is down while its disks are encrypted, so this also waits for a runner that restarts. */
+export const conversionSteps = (host: HostName): HostSteps =>
+  onHost(host, { ...copying, scheduleToStartTimeout: shortStepMs });
 
 /**
  * Steps that read a point or wait for a guest, which takes as long as it takes. They wait for a

@@ -54,7 +54,11 @@ export function refusedByProject(
   if (foreign !== undefined) return refuse(`the segment ${foreign.segment} is not allowed`);
   const missing = hostRulesOf(project).find((rule) => !spec.placement?.rules?.includes(rule));
   if (missing !== undefined && !old) return refuse(`its spec needs the rule "${missing}"`);
-  if (project.encrypted === true && !spec.encrypted && (!old || old.encrypted)) {
+  // A failed conversion is taken back. The host refuses that once the files are encrypted.
+  const undoesConversion = visibleEntry(record)?.specVersions?.at(-1)?.changes
+    .some(({ field }) => field === 'encrypted');
+  const mayBePlain = old !== undefined && (!old.encrypted || undoesConversion);
+  if (project.encrypted === true && !spec.encrypted && !mayBePlain) {
     return refuse('its spec needs "encrypted: true"');
   }
   const members = membersOf(view, project.name);

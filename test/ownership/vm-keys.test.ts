@@ -79,6 +79,22 @@ it('derives the keys that stored disks need', () => {
     key: '4e6800c1ea848f2aa411c8042a9562024b2431ded2cfa19f749aebac9e2b01e7', id: '1767225600000-49974b663129d9e5eb094f83eb1cd69b' });
 });
 
+it('lets a failed conversion be taken back in a project that demands encryption', async () => {
+  const { as, propose } = await site();
+  const plain = spec({ project: 'shop', nics: [], disks: [] });
+  const setProject = (fields: object) => must(as(operator).propose([{ kind: 'set-project', project: projectEntry.parse({ name: 'shop', ...fields }) }]));
+  await setProject({});
+  await propose({ kind: 'create', vm, host: hostA, spec: plain });
+  await propose({ kind: 'desire', vm, epoch: 1, desired: 'stopped' });
+  await setProject({ encrypted: true });
+  const encrypted = { ...plain, encrypted: true } as const;
+  const verdicts = [];
+  for (const [index, next] of [encrypted, plain, encrypted, { ...encrypted, vcpuCount: 3 }, plain].entries()) {
+    verdicts.push(...await as(control).propose([{ kind: 'edit-spec', vm, epoch: 1, specVersion: index + 1, spec: next }]));
+  }
+  expect(verdicts.map(({ accepted }) => accepted)).toEqual([true, true, true, true, false]);
+});
+
 it('refuses a new VM that is not encrypted in a project that demands it', async () => {
   const { as, propose } = await site();
   const base = spec({ project: 'shop', nics: [] });

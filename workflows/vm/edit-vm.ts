@@ -1,11 +1,15 @@
 /** Day-two operations on a VM: a new spec, a reboot, and its logs. */
 import { patched, setWorkflowOptions } from '@temporalio/workflow';
-import { editObstacle, withoutConversion, type EditVmInput } from '../../contracts/guest/edit.ts';
+import {
+  editObstacle, withoutConversion, type EditPlan, type EditVmInput,
+} from '../../contracts/guest/edit.ts';
 import { restartReasons, specDifferences } from '../../contracts/guest/spec-versions.ts';
 import type { HostName } from '../../contracts/identity.ts';
 import { completeSpec } from '../../contracts/input/vm-defaults.ts';
 import { lifecycleRunEnd } from '../../contracts/run-end.ts';
-import type { LifecycleOutcome, StopVmInput, VmInput } from '../../contracts/vm-lifecycle.ts';
+import type {
+  LifecycleOutcome, StopVmInput, VmInput, VmStep,
+} from '../../contracts/vm-lifecycle.ts';
 import {
   parseEditVmInput, parseReadVmLogsInput, parseRebootVmInput,
 } from '../../contracts/workflow-input.ts';
@@ -13,7 +17,7 @@ import { withFollowedNames } from '../dns/follow-names.ts';
 import { codedFailure } from '../failure-of.ts';
 import { patches } from '../patches.ts';
 import { runPublic } from '../public-workflow.ts';
-import { controlSteps, creationSteps, hostSteps } from '../step-options.ts';
+import { controlSteps, conversionSteps, creationSteps, hostSteps } from '../step-options.ts';
 import { addedImages, findImages } from './find-images.ts';
 import { LifecycleRun, type Reached } from './lifecycle-run.ts';
 import { inspectImages } from './resolve-spec.ts';
@@ -61,6 +65,21 @@ export async function whileStopped(
   return warnings ? { ...started, warnings: [...warnings, ...started.warnings ?? []] } : started;
 }
 
+/** If encrypting fails, the ledger gets `plain`. Otherwise each start would begin it again. */
+async function convert(
+  run: LifecycleRun, host: HostName, step: VmStep, plain: Pick<EditPlan, 'spec' | 'specVersion'>,
+): Promise<void> {
+  try {
+    await conversionSteps(host).applyEdit(step);
+  } catch (error) {
+    run.undo.push('undo the encryption', async () => {
+      await creationSteps(host).prepareEdit({ ...step, spec: plain.spec });
+      await controlSteps.commitEdit({ version: 1, vm: step.vm, epoch: step.epoch, ...plain });
+    });
+    throw error;
+  }
+}
+
 async function edit(input: EditVmInput): Promise<LifecycleOutcome> {
   const { vm, changes } = input;
   const run = new LifecycleRun(vm, 'edit');
@@ -88,18 +107,11 @@ async function edit(input: EditVmInput): Promise<LifecycleOutcome> {
     const commit = async (place: { host: HostName; epoch: number }): Promise<void> => {
       await controlSteps.commitEdit(
         { ...step, epoch: place.epoch, spec, specVersion, ...(mode && { mode }) });
-      try {
-        await creationSteps(place.host).applyEdit({ ...step, discardDisks });
-      } catch (error) {
-        if (!spec.encrypted || plan.spec.encrypted) throw error;
-        // Otherwise each start would begin the conversion again, and the VM would stay down.
-        run.undo.push('end the conversion', async () => {
-          const plain = { ...step, epoch: place.epoch, spec: withoutConversion(spec, plan.spec) };
-          await creationSteps(place.host).prepareEdit(plain);
-          await controlSteps.commitEdit({ ...plain, specVersion: specVersion + 1 });
-        });
-        throw error;
-      }
+      const apply = { ...step, epoch: place.epoch, discardDisks };
+      if (spec.encrypted && !plan.spec.encrypted) {
+        await convert(run, place.host, apply,
+          { spec: withoutConversion(spec, plan.spec), specVersion: specVersion + 1 });
+      } else await creationSteps(place.host).applyEdit(apply);
     };
     const made = { changes: specDifferences(plan.spec, spec) };
     if (reasons.length === 0) await commit(plan);
