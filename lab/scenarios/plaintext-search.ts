@@ -6,17 +6,19 @@ import { randomBytes } from 'node:crypto';
 import { createReadStream } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { connect } from '../../client/index.ts';
+import type { NovaCron } from '../../client/index.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { retryOnError } from '../../lib/poll.ts';
 import { runCommand } from '../command.ts';
-import { hostStateDirectory, imageDirectory, type LabServices } from '../compose.ts';
+import { hostStateDirectory, imageDirectory } from '../compose.ts';
 import { placeGuestImage } from '../guest-image.ts';
 import type { Lab } from '../lab.ts';
 import { labNetworks } from '../network/plan.ts';
 import { commandIn } from '../processes.ts';
 
 const bootMsMax = 240_000;
+/** Of the two VMs' addresses. */
+const octets = [201, 202];
 
 export const newMarker = (): string => `marker${randomBytes(12).toString('hex')}`;
 
@@ -78,13 +80,11 @@ async function writeMarker(lab: Lab, address: string, marker: string): Promise<v
 }
 
 export interface PlaintextSearch {
-  readonly lab: Lab;
   /** With two hosts or more; with `baselines: true`, those are searched too. */
-  readonly services: Pick<LabServices, 'operatorConfigPath'>;
+  readonly lab: Lab;
+  readonly client: NovaCron;
   /** A repository that has been added, and the folder that holds its objects. */
   readonly repository: { readonly name: string; readonly folder: string };
-  /** The last octets of two free addresses on the VMs' segment. */
-  readonly octets?: readonly [encrypted: number, plain: number];
 }
 
 export interface PlaintextResult {
@@ -100,28 +100,23 @@ export interface PlaintextResult {
  * host to the second, and is stopped. They are left stopped.
  */
 export async function searchForPlaintext(
-  { lab, services, repository, octets = [201, 202] }: PlaintextSearch,
+  { lab, client, repository }: PlaintextSearch,
 ): Promise<PlaintextResult> {
   const { kernel, initrd, kernelCommandLine } = placeGuestImage(imageDirectory(lab));
   const markers = octets.map(newMarker);
-  const client = await connect({ config: services.operatorConfigPath });
-  try {
-    await Promise.all(['secret', 'public'].map(async (name, index) => {
-      const address = `${labNetworks.vmSegment}.${octets[index]}`;
-      const commandLine = `${kernelCommandLine} novacron.ip=${address}/24 novacron.pattern=1M`;
-      await client.vms.create({
-        name, encrypted: index === 0, memory: '128M', disks: [{ size: '64M', format: 'qcow2' }],
-        nics: [{ address: `${address}/24` }], boot: { kernel, initrd, commandLine },
-      }, { host: lab.host(1).name });
-      await client.protections.protect(name, { to: repository.name });
-      await writeMarker(lab, address, markers[index] ?? '');
-      await client.migrate(name, { to: lab.host(2).name, downtimeBudget: '2s' });
-      await writeMarker(lab, address, markers[index] ?? '');
-      await client.vms.stop(name);
-    }));
-  } finally {
-    await client.close();
-  }
+  await Promise.all(['secret', 'public'].map(async (name, index) => {
+    const address = `${labNetworks.vmSegment}.${octets[index]}`;
+    const commandLine = `${kernelCommandLine} novacron.ip=${address}/24 novacron.pattern=1M`;
+    await client.vms.create({
+      name, encrypted: index === 0, memory: '128M', disks: [{ size: '64M', format: 'qcow2' }],
+      nics: [{ address: `${address}/24` }], boot: { kernel, initrd, commandLine },
+    }, { host: lab.host(1).name });
+    await client.protections.protect(name, { to: repository.name });
+    await writeMarker(lab, address, markers[index] ?? '');
+    await client.migrate(name, { to: lab.host(2).name, downtimeBudget: '2s' });
+    await writeMarker(lab, address, markers[index] ?? '');
+    await client.vms.stop(name);
+  }));
   const [files = [], controlFiles = []] = await filesWithMarkers(lab, markers, [repository.folder]);
   if (controlFiles.length > 0) return { plaintextFound: files.length, files, controlFiles };
   throw new CodedError('internal', 'the search does not find the marker of the unencrypted VM');

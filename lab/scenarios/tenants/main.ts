@@ -1,13 +1,16 @@
 /**
  * Two projects on one segment. A guest of one tries to reach the other's and to forge addresses,
- * while guests migrate, a runner restarts and a host's firewall is flushed.
+ * while guests migrate, a runner restarts and a host's firewall is flushed. Then the hosts' disks
+ * and a repository are searched for what an encrypted VM has written.
  */
+import { join, relative } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { probeAccelerator } from '../../../infra/doctor/accelerator.ts';
 import { pollUntil } from '../../../lib/poll.ts';
 import { labSegment } from '../../compose.ts';
 import { Lab } from '../../lab.ts';
 import { labNetworks } from '../../network/plan.ts';
+import { searchForPlaintext } from '../plaintext-search.ts';
 import type { ScenarioContext, ScenarioResult } from '../scenario.ts';
 import { clientAddress, completed, echoPort, shellPort, TenantStage } from './stage.ts';
 import { db, ipv6Of, teller, Traffic, web } from './traffic.ts';
@@ -59,7 +62,7 @@ async function withoutFirewalls({ operations }: TenantStage, traffic: Traffic) {
   return traffic.delivered();
 }
 
-async function play(stage: TenantStage, { tell }: ScenarioContext) {
+async function tryTraffic(stage: TenantStage, { tell }: ScenarioContext) {
   await setUp(stage);
   const traffic = new Traffic(stage);
   await traffic.start();
@@ -82,17 +85,34 @@ async function play(stage: TenantStage, { tell }: ScenarioContext) {
   };
 }
 
+async function tryEncryption({ lab, site, client }: TenantStage, { tell }: ScenarioContext) {
+  await Promise.all([web, db, teller].map(({ name }) => client.vms.stop(name, { grace: 0 })));
+  const [name, folder] = ['backups', join(lab.directories.data, 'repository')];
+  await site.run('repository', 'add', name, folder, '--key-file', `${folder}.key`);
+  tell('an encrypted and an unencrypted VM each write a marker, are replicated and migrate');
+  const { plaintextFound, files, controlFiles } =
+    await searchForPlaintext({ lab, client, repository: { name, folder } });
+  for (const [kind, found] of Object.entries({ encrypted: files, unencrypted: controlFiles })) {
+    const paths = found.map((path) => relative(lab.directories.data, path)).join(', ');
+    tell(`files of hosts and repository with the marker of the ${kind} VM: ${paths || 'none'}`);
+  }
+  return { plaintextFound, foundWithoutEncryption: controlFiles.length };
+}
+
+const play = async (stage: TenantStage, context: ScenarioContext) =>
+  ({ ...await tryTraffic(stage, context), ...await tryEncryption(stage, context) });
+
 export async function run(context: ScenarioContext): Promise<ScenarioResult> {
   const { accelerator } = await probeAccelerator();
   const lab = await Lab.raise({ hostCount: 2 });
   const leave = (): void => void lab.lower().finally(() => process.exit(130));
   process.once('SIGINT', leave).once('SIGTERM', leave);
   try {
-    const stage = await TenantStage.compose(lab, { accelerator });
+    const stage = await TenantStage.compose(lab, { accelerator, baselines: true });
     context.tell(`two hosts (${accelerator}) and an API server`);
     const seen = await play(stage, context).finally(() => stage.close());
     const isRight = seen.forbiddenPacketsDelivered + seen.allowedConnectionsBroken === 0
-      && seen.kindsNeverSeen.length === 0;
+      && seen.plaintextFound === 0 && seen.kindsNeverSeen.length === 0;
     const result = { accelerator, ...seen };
     return { outcome: isRight ? 'completed' : 'failed', ...result };
   } finally {

@@ -41,17 +41,17 @@ export async function completed<Outcome extends { readonly kind: string }>(
 }
 
 type Client = Awaited<ReturnType<typeof connect>>;
-type Settings = Pick<Parameters<typeof composeLab>[0], 'accelerator' | 'volumes'>;
+type Settings = Pick<Parameters<typeof composeLab>[0], 'accelerator' | 'volumes' | 'baselines'>;
 
 export class TenantStage {
   readonly lab: Lab;
   readonly site: Site;
   readonly operations: Client['operations'];
-  readonly #client: Client;
+  readonly client: Client;
   readonly #image: GuestImage;
 
   private constructor(site: Site, client: Client, image: GuestImage) {
-    [this.lab, this.site, this.#client, this.#image] = [site.lab, site, client, image];
+    [this.lab, this.site, this.client, this.#image] = [site.lab, site, client, image];
     this.operations = client.operations;
   }
 
@@ -107,6 +107,6 @@ export class TenantStage {
   async close(): Promise<void> {
     const kept = process.env['NOVACRON_LOGS'];
     if (kept) cpSync(join(this.lab.directories.data, 'logs'), kept, { recursive: true });
-    await Promise.all([this.#client.close(), this.site.ledger.close()]);
+    await Promise.all([this.client.close(), this.site.ledger.close()]);
   }
 }

@@ -82,7 +82,7 @@ export class Traffic {
     ].join('\n'));
   }
 
-  /** The allowed rows whose open connection is lost or stands still, or that cannot connect. */
+  /** The allowed rows whose open connection is lost or stalled, or that cannot connect. */
   async broken(): Promise<string[]> {
     return (await Promise.all(allowed.map(async ({ what, from, to, file }) => {
       const ask = (script: string) => this.#stage.inGuest(from, script).catch(() => '');
