@@ -15,7 +15,10 @@ export const deviceKernel = (): Promise<string> => debianKernel('device-kernel',
   'xhci-pci', 'usbhid', 'hid-generic',
 ]);
 
-/** With `octet=OCTET` on the kernel's command line, ethN alone answers for 198.18.1.(OCTET + N). */
+/**
+ * With `octet=OCTET` on the kernel's command line, ethN alone answers for 198.18.1.(OCTET + N).
+ * With `digest=vda`, it prints that disk's SHA-256 on the console.
+ */
 const init = `#!/bin/busybox sh
 /bin/busybox --install -s /bin
 mount -t proc proc /proc; mount -t sysfs sysfs /sys; mount -t devtmpfs dev /dev
@@ -24,6 +27,7 @@ echo 1 >/proc/sys/net/ipv4/conf/all/arp_ignore
 for card in $(ls /sys/class/net | grep eth); do
   ip addr add 198.18.1.$((octet + \${card#eth}))/24 dev $card; ip link set $card up
 done
+[ -z "$digest" ] || sha256sum /dev/$digest
 exec nc -ll -p 7000 -e /bin/sh
 `;
 
