@@ -123,7 +123,7 @@ async function unlock(folder: string, { socket, json }: Options): Promise<void> 
   const { keyPath } =
     await askHost({ socketPath: socket, request: { version: 1, op: 'unlock', name } });
   if (json === true) return printJson('unlock', { keyPath });
-  process.stdout.write(`the key is in ${keyPath}; delete that file when you are done\n`);
+  process.stdout.write(`the key is in ${keyPath}; empty that folder when you are done\n`);
 }
 
 function readGraceMs(grace: string): number {

@@ -465,6 +465,8 @@ export class Hypervisor {
     let keptPath = '';
     await this.#remove(vm, async (paths) => {
       await dropVault(paths);
+      // The link would lead to the key of the next VM of this name.
+      await rm(paths.vault, { force: true });
       keptPath = await moveToUnclaimed(paths);
     });
     this.#log.warn({ vm, keptPath }, 'its files are kept; delete them if they are not needed');

@@ -207,7 +207,10 @@ describeWith('an encrypted VM', needs, () => {
       expect([existsSync(partial), copier()]).toEqual([false, undefined]);
     };
 
+    await expect(lab.client.vms.edit('big', { encrypted: true, 'disks.data.size': '1M' }, { restart: true })).rejects.toThrow('in two edits');
     const cancelled = await begin();
+    await lab.client.operations.startVm({ vm: 'big' });
+    await until('a start waits behind it', async () => (await lab.stage.entry(vmName('big'))).desired === 'running' || null, stageMsMax);
     await lab.stage.client.workflow.getHandle(cancelled.id).cancel();
     expect(await cancelled.outcome).toMatchObject({ kind: 'cancelled', compensationFailures: [] });
     await expectUndone();

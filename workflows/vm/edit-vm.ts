@@ -73,8 +73,12 @@ async function convert(
     await conversionSteps(host).applyEdit(step);
   } catch (error) {
     run.undo.push('undo the encryption', async () => {
+      const { vm } = step;
+      // Somebody may have started the VM meanwhile, which also raises its epoch.
+      await controlSteps.desire({ vm, desired: 'stopped' });
       await creationSteps(host).prepareEdit({ ...step, spec: plain.spec });
-      await controlSteps.commitEdit({ version: 1, vm: step.vm, epoch: step.epoch, ...plain });
+      const { epoch } = await controlSteps.locate({ vm });
+      await controlSteps.commitEdit({ version: 1, vm, epoch, ...plain });
     });
     throw error;
   }

@@ -12,7 +12,7 @@ import type { VmSpec } from '../../../contracts/runner.ts';
 import { finishConversion, requireConvertible } from '../../hypervisor/encryption/conversion.ts';
 import { applyLiveEdit, withLiveChanges } from '../../hypervisor/hardware/live-edit.ts';
 import {
-  applySpecEdit, dropDisksAside, writeDisksAside, writeSpec, type SpecEdit,
+  applySpecEdit, dropDisksAside, onlyIn, writeDisksAside, writeSpec, type SpecEdit,
 } from '../../hypervisor/hardware/spec-edit.ts';
 import type { Hypervisor } from '../../hypervisor/hypervisor.ts';
 import { diskPath } from '../../hypervisor/vm-directory.ts';
@@ -47,6 +47,10 @@ export async function followEdits(
 async function prepare(edit: SpecEdit): Promise<void> {
   const { before, after } = edit;
   if (before.encrypted === after.encrypted) return writeDisksAside(edit);
+  if (after.encrypted && onlyIn(after, before).length > 0) {
+    // It could be written only after the conversion, when a bad image would keep the VM down.
+    throw new CodedError('input/invalid', `encrypt ${after.name} and add its disk in two edits`);
+  }
   if (after.encrypted) return requireConvertible(edit);
   throw new CodedError('input/invalid', `${after.name} is encrypted, and stays so; for a copy that `
     + 'is not, use `novacron vm export` and `novacron vm import`');
@@ -129,12 +133,12 @@ export function editSteps(
   return {
     prepareEdit: async ({ vm, spec, imageSources }, { signal }) => {
       requireFit(context, spec);
-      if (!spec.encrypted) hypervisor.conversions.cancel(vm);
       await fetchImages(context, { vm, imageSources, signal });
-      await turns.take(vm, async () => {
+      const prepared = turns.take(vm, async () => {
         await ownEntry(vm);
         await prepare(await editOf(hypervisor, vm, hypervisor.checkedSpec(spec)));
       });
+      await (spec.encrypted ? prepared : hypervisor.conversions.cancelUntil(vm, prepared));
     },
     applyEdit: ({ vm, discardDisks = [] }, { signal, reportProgress }) => {
       reportProgress?.(() => hypervisor.conversions.progress(vm));

@@ -62,10 +62,13 @@ interface Running {
 /** A conversion can take hours, so it outlives the activity attempt that has begun it. */
 export class Conversions {
   readonly #running = new Map<string, Running>();
+  readonly #cancelled = new Map<string, CodedError>();
 
   /** Returns the spec that the files match afterwards. The caller holds the VM's mutex. */
   run(conversion: Conversion, key: VaultKey): Promise<VmSpec> {
     const { name } = conversion.before;
+    const reason = this.#cancelled.get(name);
+    if (reason !== undefined) return Promise.reject(reason);
     const running = { abort: new AbortController(), progress: null };
     this.#running.set(name, running);
     return encryptFiles(conversion, key, running).finally(() => this.#running.delete(name));
@@ -75,10 +78,12 @@ export class Conversions {
     return this.#running.get(vm)?.progress ?? null;
   }
 
-  /** No effect after the commit. */
-  cancel(vm: VmName): void {
-    this.#running.get(vm)?.abort.abort(
-      new CodedError('migration/cancelled', `the encryption of ${vm} was cancelled`));
+  /** Also cancels those of starts that wait ahead of `turn`. No effect after the commit. */
+  cancelUntil(vm: VmName, turn: Promise<void>): Promise<void> {
+    const reason = new CodedError('migration/cancelled', `the encryption of ${vm} was cancelled`);
+    this.#running.get(vm)?.abort.abort(reason);
+    this.#cancelled.set(vm, reason);
+    return turn.finally(() => this.#cancelled.delete(vm));
   }
 }
 

@@ -53,6 +53,7 @@ describeInLab('tenants on installed machines', () => {
     await h2.run(`mv /root/web ${vms}/web`);
     const [folder] = /\S+\.unclaimed\/web\.\d+/.exec(await type(`vm create web --image ${image} --memory 192M --encrypted --host h2 --no-start`)) ?? [];
     expect(await h2.run(`cat ${vms}/web/vault/key`)).not.toBe(key);
+    expect(await h2.run(`ls ${folder}`)).not.toContain('vault');
     for (const wrong of ['web', 'web.1']) expect((await h2.attempt(`novacron-host unlock ${wrong}`)).stderr).toContain('.unclaimed');
     expect(await h2.run(`set -e; novacron-host unlock ${folder}
       qemu-img convert --object secret,id=key,file=${folder}/vault/key \
