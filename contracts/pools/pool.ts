@@ -1,6 +1,7 @@
 /** VM pools as the ledger stores them (docs/guides/pools.md). */
 import { z } from 'zod';
 import type { VmRequest } from '../input/vm-request.ts';
+import type { VmEntry } from '../ownership.ts';
 import type { Labels } from '../placement/rules.ts';
 
 export const poolLimits = {
@@ -20,6 +21,10 @@ export const memberLabel = 'novacron.member';
 /** The pool that a VM claims to be in. Only the pool's state says whether it is a member. */
 export const poolOf = (spec: { readonly labels?: Labels | undefined }): string | undefined =>
   spec.labels?.[poolLabel];
+
+/** A pool never deletes a protected VM, so incidents and files treat that as any other. */
+export const isLeftToPool = (entry: VmEntry | null): boolean =>
+  entry !== null && poolOf(entry.spec) !== undefined && entry.protection === undefined;
 
 export const poolSettings = z.object({
   template: z.string(), project: z.string().optional(), min: z.int(), max: z.int(),
@@ -62,6 +67,8 @@ export interface Member {
   /** From the VM's entry, once that exists. */
   readonly createdAtMs?: number;
   readonly address?: string;
+  /** Since when the health of a serving member is unknown. */
+  readonly unknownSinceMs?: number | undefined;
   /** The code of the last failure to remove it. */
   readonly failedWith?: string;
 }
@@ -109,9 +116,10 @@ export const firstState = ({ settings }: Pool, nowMs: number): PoolState => ({
   replacedCount: 0, events: [],
 });
 
-/** A state that has not changed is still written this often. */
-export const heartbeatEveryMs = 300_000;
-export const overdueMs = 3 * heartbeatEveryMs;
+/** A state that has not changed is still written this often. Before a shrink, gaps must show. */
+export const heartbeatMsOf = ({ demands }: PoolState): number =>
+  (demands.length > 1 ? 60_000 : 300_000);
+export const overdueMs = 900_000;
 
 export const inPhase = (members: readonly Member[], ...phases: MemberPhase[]): Member[] =>
   members.filter(({ phase }) => phases.includes(phase));

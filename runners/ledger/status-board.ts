@@ -12,7 +12,7 @@ import type { HostName, Identity, VmName } from '../../contracts/identity.ts';
 import { replicatingHost } from '../../contracts/libvirt/residence.ts';
 import { isSilent } from '../../contracts/limits.ts';
 import type { HostView, VmEntry } from '../../contracts/ownership.ts';
-import { poolOf } from '../../contracts/pools/pool.ts';
+import { isLeftToPool } from '../../contracts/pools/pool.ts';
 import type { ReplicationStatus } from '../../contracts/recovery/protection.ts';
 import {
   reportTiming, statusReport, statusReportFeature,
@@ -178,7 +178,7 @@ export class StatusBoard {
     const stranded = this.#ledger.state.lookup.select([...lost].map(hostKey)).map(({ vm }) => vm);
     // A pool replaces its members, and an incident would repair them meanwhile.
     const vms = [...new Set([...this.#health.suspects(), ...stranded])]
-      .filter((vm) => poolOf(this.#ledger.readVm(vm as VmName)?.spec ?? {}) === undefined);
+      .filter((vm) => !isLeftToPool(this.#ledger.readVm(vm as VmName)));
     return (vms.length === 0 ? [] : this.#readHealth(vms, now)).flatMap(({ vm, state, host }) =>
       (state === 'unhealthy' || (state !== 'stopped' && lost.has(host ?? '')) ? vm : []));
   }

@@ -32,7 +32,7 @@ export async function poolSite() {
   const ledger = api.ledger.as({ role: 'control', name: 'control' });
   const world = {
     /** CPU percent of the whole pool. */
-    load: 60, unmeasured: new Set<string>(), silent: new Set<string>(), host: 'h1', isRemovalBroken: false,
+    load: 60, unmeasured: new Set<string>(), faltering: new Set<string>(), silent: new Set<string>(), host: 'h1', isRemovalBroken: false,
     /** By VM, until it is deleted, or by image. */
     health: new Map<string, string>(),
     /** Runs that were started, with their failure. */
@@ -55,7 +55,7 @@ export async function poolSite() {
       readReports: async (kind: string, names: string[]) => {
         const all = (await vms()).filter(({ vm }) => names.includes(vm));
         return kind === 'cpu' ? all.filter(({ vm }) => !world.unmeasured.has(vm)).map(({ vm }) => ({ vm, percent: world.load / all.length }))
-          : all.map((one) => ({ vm: one.vm, detail: 'port 80', sinceMs: 0, failingSinceMs: null,
+          : all.map((one) => ({ vm: one.vm, detail: 'port 80', sinceMs: 0, failingSinceMs: world.faltering.has(one.vm) ? 1 : null,
             state: world.health.get(one.vm) ?? world.health.get(imageOf(one)) ?? 'healthy' }));
       },
     },

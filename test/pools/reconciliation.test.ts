@@ -31,6 +31,8 @@ describe('the size', () => {
     expect(await run(20)).toMatchObject({ servingCount: 4, state: 'steady' });
     vi.setSystemTime(Date.now() + 3_600_000);
     expect(await view()).toMatchObject(stuck(/not reconciled since/));
+    await run(25);
+    vi.setSystemTime(Date.now() + 240_000);
     expect(await run(29)).toMatchObject({ servingCount: 4 });
     expect(await run(5)).toMatchObject({ servingCount: 1, state: 'steady' });
   });
@@ -78,6 +80,9 @@ describe('health', () => {
   it('keeps all but one member while successors fail too, and tries ever more slowly', async () => {
     const { create, run, world } = await poolSite();
     await create({ min: 4 });
+    world.faltering.add('web-3').add('web-4');
+    world.health.set('web-1', 'unhealthy').set('web-2', 'unhealthy');
+    await run(0.5);
     world.health.set('v1', 'unhealthy');
     expect(await run(60)).toMatchObject({ replacedCount: 1, ...stuck(/keeps trying/) });
     expect(world.runs.size).toBeLessThan(30);
@@ -98,15 +103,19 @@ describe('health', () => {
     expect(await run(11)).toMatchObject({ state: 'steady' });
   });
 
-  it('replaces the members of a lost host unless most hosts are silent, and deletes them at its return', async () => {
-    const { create, run, world, vms } = await poolSite();
+  it('replaces the members of a lost host unless most hosts are silent, and deletes them at its return unless paused', async () => {
+    const { ok, create, run, world, vms } = await poolSite();
     await create();
     world.silent.add('h1').add('h2');
-    expect(await run(5)).toMatchObject({ servingCount: 2, replacedCount: 0 });
+    expect(await run(6)).toMatchObject({ servingCount: 2, replacedCount: 0, state: 'stuck' });
     world.silent.delete(world.host = 'h2');
     expect(await run(1)).toMatchObject({ servingCount: 0, replacedCount: 0 });
     expect(await run(8)).toMatchObject({ servingCount: 2, replacedCount: 2, state: 'stuck' });
+    await ok('POST /v1/pools/web/pause', {});
     world.silent.clear();
+    await run(2);
+    expect(await vms()).toHaveLength(4);
+    await ok('POST /v1/pools/web/resume', {});
     expect(await run(2)).toMatchObject({ state: 'steady' });
     expect((await vms()).map(({ owner }) => owner)).toEqual(['h2', 'h2']);
   });
@@ -153,6 +162,7 @@ describe('an update', () => {
     await run(15);
     expect((await vms()).map(imageOf)).toEqual(['v1', 'v1', 'v1']);
     await ok('POST /v1/pools/web/retry', {});
+    expect(world.sent.at(-1)).toMatchObject({ kind: 'unpause' });
     await run(20, oneAtATime);
     expect((await vms()).map(imageOf)).toEqual(['v2', 'v2', 'v2']);
   });

@@ -55,7 +55,7 @@ export function fakeTemporal(script: Script, writes: object[] = []): Client {
     schedule: {
       list: () => [],
       create: async (options: object) => writes.push(options),
-      getHandle: (scheduleId: string) => ({ delete: async () => writes.push({ scheduleId, kind: 'delete' }) }),
+      getHandle: (scheduleId: string) => ({ delete: async () => writes.push({ scheduleId, kind: 'delete' }), unpause: async () => writes.push({ scheduleId, kind: 'unpause' }) }),
     },
     workflowService: { getWorkflowExecutionHistory, deleteWorkflowExecution: async () => undefined },
   } as unknown as Client;

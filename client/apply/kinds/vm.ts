@@ -4,7 +4,7 @@ import { CodedError } from '../../../contracts/failures.ts';
 import { isVmName } from '../../../contracts/identity.ts';
 import { diskNameAt } from '../../../contracts/input/vm-request.ts';
 import type { HostView, VmEntry } from '../../../contracts/ownership.ts';
-import { poolOf } from '../../../contracts/pools/pool.ts';
+import { isLeftToPool } from '../../../contracts/pools/pool.ts';
 import { hostLabels, labelOf } from '../../../contracts/placement/rules.ts';
 import type { Cluster } from '../cluster.ts';
 import { anyField, defineKind, held } from '../kind.ts';
@@ -26,8 +26,8 @@ const nothing: Plan = { differences: [], steps: [] };
 const addressKeys = ['address', 'segment', 'gateway', 'nameServers'];
 
 /** Probes of rollouts, copies of drills, and members of pools. */
-const isGenerated = ({ vm, spec }: VmEntry): boolean =>
-  poolOf(spec) !== undefined || /^(nc-probe-|drill-[0-9a-f]{8}-)/.test(vm);
+const isGenerated = (entry: VmEntry): boolean =>
+  isLeftToPool(entry) || /^(nc-probe-|drill-[0-9a-f]{8}-)/.test(entry.vm);
 const generated: Hold = { state: 'blocked', reason: 'NovaCron manages this VM itself' };
 
 function foundOf(entry: VmEntry, { hosts }: Cluster): FoundVm {

@@ -1,6 +1,7 @@
 /** Pools: groups of equal VMs that follow their load. */
 import { z } from 'zod';
 import type { Pool } from '../../../contracts/pools/pool.ts';
+import { poolScheduleId } from '../../../contracts/pools/reconciliation.ts';
 import { poolView } from '../../../contracts/pools/view.ts';
 import type { ClientContext } from '../../context.ts';
 import { listOperation, operation, servedOperation } from '../../definition.ts';
@@ -62,7 +63,11 @@ export const resumePool = operation({
 export const retryPool = operation({
   ...onePool, route: 'POST /v1/pools/{name}/retry', command: 'pool retry <name>',
   summary: 'Try a rolled-back update or a failed creation again now', access: 'operate',
-  perform: changing(({ retryCount }) => ({ retryCount: retryCount + 1 })),
+  perform: async (context, { name }) => {
+    const pool = await changing((old) => ({ retryCount: old.retryCount + 1 }))(context, { name });
+    await (await context.backend.temporal()).schedule.getHandle(poolScheduleId(name)).unpause();
+    return pool;
+  },
 });
 
 export const deletePool = operation({

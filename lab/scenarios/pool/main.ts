@@ -8,10 +8,9 @@ import type { ScenarioContext, ScenarioResult } from '../scenario.ts';
 import { composePoolStage, poolDnsName, webPool, webTemplate, type PoolStage } from './stage.ts';
 import { readPage, startProxy, underLoad, type Requests } from './traffic.ts';
 
-/** The target is low, because the guests share a few cores with the whole lab. */
-const sizes = { min: 2, max: 3, cpu: 7 };
+const sizes = { min: 2, max: 3 };
 
-async function apply({ lab, novacron }: PoolStage, spec: object, more = {}): Promise<void> {
+async function apply({ lab, novacron }: PoolStage, spec: object, more: object): Promise<void> {
   const path = join(lab.directories.data, 'web.yaml');
   writeFileSync(path, stringify([
     { kind: 'Template', name: webPool.template, ...spec },
@@ -32,10 +31,12 @@ async function play(stage: PoolStage, { tell }: ScenarioContext) {
   };
   const untilSize = (size: number) => stage.until('steady', (pool) => pool.size === size);
   const [v1, v2] = [await webTemplate(lab, 'v1'), await webTemplate(lab, 'v2')];
-  await apply(stage, v1);
-  const { revision, load: idle } =
-    await stage.until('steady', ({ size, load }) => size === sizes.min && load !== null);
-  tell(`without clients, a member uses ${idle} % of its CPU`);
+  await apply(stage, v1, { max: sizes.min, cpu: 60 });
+  const { revision, load: idle } = await stage.until('steady', ({ load }) => load !== null);
+  // Near that, because the guests share a few cores with the whole lab.
+  const cpu = Math.ceil(2 * idle! + 1);
+  tell(`without clients, a member uses ${idle} % of its CPU; the target is ${cpu} %`);
+  await apply(stage, v1, { cpu });
   await startProxy(stage);
   const growing = await phase('wrk loads the pool', 'heavy', () => untilSize(sizes.max));
   const loss = await phase('the kernel of web-1 hangs', 'heavy', async () => {
@@ -43,12 +44,12 @@ async function play(stage: PoolStage, { tell }: ScenarioContext) {
     await stage.until('steady', ({ replacedCount }) => replacedCount > 0);
   });
   const updating = await phase('the template gets a new image', 'heavy', async () => {
-    await apply(stage, v2);
+    await apply(stage, v2, { cpu });
     await stage.until('steady', (pool) => pool.revision !== revision && pool.size === sizes.max);
   });
   const shrinking = await phase('the load falls', 'light', async () => {
     // Only now, because on a busy machine even loaded guests get little CPU at times.
-    await apply(stage, v2, { shrinkAfter: '20s' });
+    await apply(stage, v2, { cpu, shrinkAfter: '20s' });
     await untilSize(sizes.min);
   });
   const { replacedCount, servingCount, members } = await stage.until('steady');

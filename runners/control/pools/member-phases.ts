@@ -86,6 +86,13 @@ function followCreation(draft: Draft, member: Member, entry: VmEntry | undefined
 
 function followHealth(draft: Draft, member: Member): void {
   const [{ vm, phase }, { kind, detail }] = [member, conditionOf(draft.seen, member)];
+  const { nowMs } = draft.seen;
+  const unknownSinceMs =
+    phase === 'serving' && kind === 'unknown' ? member.unknownSinceMs ?? nowMs : undefined;
+  draft.change(member, { unknownSinceMs });
+  if (nowMs - (unknownSinceMs ?? nowMs) >= doubtMsMax) {
+    draft.report(`the health of ${vm} is unknown: ${detail}`);
+  }
   if (kind === 'healthy') {
     if (phase === 'starting') draft.set({ backoff: null });
     if (phase !== 'serving') draft.enter(member, 'serving', 'serves');

@@ -42,7 +42,7 @@ export const dueRuns = (
 ): MemberRun[] => state.members.flatMap((member): MemberRun[] => {
   const [run, entry] = [runOf(member), entryOfMember(seen, member)];
   const isDue = member.sinceMs === seen.nowMs || seen.runs.get(member.vm) === 'absent';
-  if (run === undefined || !isDue) return [];
+  if (run === undefined || !isDue || seen.pool.mode === 'paused') return [];
   const { request, ...named } = run;
   const input = { request, throwOnFailure: true };
   if (member.phase === 'creating') {

@@ -1,5 +1,5 @@
 /** The decisions of one pass over a pool: its revision, its size, and who comes and goes. Pure. */
-import { inPhase, overdueMs, poolLabel, stayingOf } from '../../../contracts/pools/pool.ts';
+import { heartbeatMsOf, inPhase, poolLabel, stayingOf } from '../../../contracts/pools/pool.ts';
 import type { Member, PoolState } from '../../../contracts/pools/pool.ts';
 import { slotOf } from '../../../lib/templates/pool-member.ts';
 import { conditionOf, followMember, hasFailed } from './member-phases.ts';
@@ -51,7 +51,8 @@ function chooseSize(draft: Draft): void {
   const { total, count, gap } = measure(draft);
   const load = count === 0 ? null : Number(Math.min(1e300, total / count).toPrecision(3));
   // The time without passes is missing data too, and a member that drains still takes some load.
-  const isComplete = gap === null && nowMs - before.checkedAtMs < overdueMs
+  const isComplete = gap === null
+    && nowMs - before.checkedAtMs < 2 * heartbeatMsOf(before) + msOf(settings.every)
     && (cpu === undefined || inPhase(before.members, 'draining').length === 0);
   const { size, demands } = nextSize(
     { min, max, target: cpu ?? perMember ?? 1, shrinkAfterMs: msOf(shrinkAfter) },
@@ -69,10 +70,12 @@ function chooseSize(draft: Draft): void {
   }
 }
 
-/** Whether it has served through its warm-up, and has passed its last check. */
-const isTrusted = (draft: Draft, member: Member): boolean => draft.isWarm(member)
-  && conditionOf(draft.seen, member).kind === 'healthy'
-  && (draft.seen.health.get(member.vm)?.failingSinceMs ?? null) === null;
+const hasPassedLast = ({ seen }: Draft, member: Member): boolean =>
+  conditionOf(seen, member).kind === 'healthy'
+  && (seen.health.get(member.vm)?.failingSinceMs ?? null) === null;
+
+const isTrusted = (draft: Draft, member: Member): boolean =>
+  draft.isWarm(member) && hasPassedLast(draft, member);
 
 /** One on a silent host may stay for weeks, and must not hold up the others. */
 const hasLeavers = ({ state, seen }: Draft): boolean =>
@@ -83,7 +86,9 @@ const hasLeavers = ({ state, seen }: Draft): boolean =>
 function removeFailed(draft: Draft, hasLeft: boolean): void {
   const { members, backoff } = draft.state;
   const failing = inPhase(members, 'failing');
-  const isWidespread = failing.length > inPhase(members, 'serving').length;
+  // Verdicts arrive over some seconds, so members that have only begun to fail count too.
+  const sound = inPhase(members, 'serving').filter((one) => hasPassedLast(draft, one));
+  const isWidespread = 2 * sound.length < inPhase(members, 'serving', 'failing').length;
   const isWaiting = backoff !== null || hasLeavers(draft) || hasLeft
     || inPhase(members, 'creating', 'starting').length > 0;
   const failed = failing.filter((one) => hasFailed(draft, one));
@@ -148,11 +153,6 @@ function reportProblems(draft: Draft): void {
     draft.report(`its update was rolled back, because ${rejected.reason}; correct the template, `
       + `or run \`novacron pool retry ${pool.name}\``);
   }
-  for (const { vm } of inPhase(members, 'serving')) {
-    const { state, sinceMs, detail } = seen.health.get(vm) ?? {};
-    if (state !== 'unknown' || seen.nowMs - (sinceMs ?? Infinity) < doubtMsMax) continue;
-    draft.report(`the health of ${vm} is unknown: ${detail}`);
-  }
   const own = new Set(members.map((one) => entryOfMember(seen, one)));
   for (const { vm } of [...seen.entries.values()].filter((entry) => !own.has(entry))) {
     draft.report(`${vm} has the pool's label but is no member; delete it, or keep it with `
@@ -179,6 +179,7 @@ export function decide(seen: Observation, before: PoolState): { draft: Draft; co
     proveRevision(draft);
   }
   for (const member of inPhase(draft.state.members, 'stopping', 'deleting')) {
+    if (member.phase === 'deleting' && seen.runs.get(member.vm) === 'running') continue;
     // Somebody values its data.
     if (entryOfMember(seen, member)?.protection) draft.drop(member, 'is protected, so it is kept');
   }

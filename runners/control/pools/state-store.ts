@@ -2,7 +2,7 @@
 import { readRecord, writeRecords } from '../../../client/ledger/records.ts';
 import type { RecordLedger, RecordWrite } from '../../../client/ledger/records.ts';
 import type { LedgerRecord } from '../../../contracts/api/records.ts';
-import { firstState, heartbeatEveryMs } from '../../../contracts/pools/pool.ts';
+import { firstState, heartbeatMsOf } from '../../../contracts/pools/pool.ts';
 import type { Pool, PoolState, Revision } from '../../../contracts/pools/pool.ts';
 import { canonicalJson } from '../../../lib/canonical-json.ts';
 import { tolerance } from './size-rule.ts';
@@ -17,7 +17,7 @@ function isWorthWriting({ settings }: Pool, before: PoolState, after: PoolState)
   const essence = (state: PoolState): string =>
     canonicalJson({ ...state, checkedAtMs: 0, load: state.load === null });
   return essence(before) !== essence(after)
-    || after.checkedAtMs - before.checkedAtMs >= heartbeatEveryMs
+    || after.checkedAtMs - before.checkedAtMs >= heartbeatMsOf(after)
     || Math.abs((after.load ?? 0) - (before.load ?? 0))
       > tolerance * (settings.cpu ?? settings.perMember ?? 0);
 }
