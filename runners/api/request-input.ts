@@ -11,18 +11,25 @@ const bytesPerValue = 256;
 const [quote, backslash, comma, openList, closeList, openGroup, closeGroup] =
   Buffer.from('"\\,[]{}');
 
-export async function readBytes(request: Request, bytesMax: number): Promise<Buffer> {
+/** Awaits `onExcess` whenever more than a usual body has arrived since its last call. */
+export async function readBytes(
+  request: Request, bytesMax: number, onExcess?: (bytes: number) => Promise<void>,
+): Promise<Buffer> {
   const tooLarge = new CodedError('api/too-large', `the body may have ${bytesMax} bytes`);
   if (Number(request.headers.get('content-length')) > bytesMax) throw tooLarge;
   const chunks: Uint8Array[] = [];
-  let length = 0;
+  let [length, charged] = [0, 0];
   try {
     for await (const chunk of request.body?.values({ preventCancel: true }) ?? []) {
       length += (chunk as Uint8Array).length;
       if (length > bytesMax) break;
       chunks.push(chunk as Uint8Array);
+      if (length - charged <= apiLimits.bodyBytesMax) continue;
+      await onExcess?.(length - charged);
+      charged = length;
     }
-  } catch {
+  } catch (error) {
+    if (error instanceof CodedError) throw error;
     // As an internal error, it would let any caller fill the server's own log.
     throw new CodedError('input/invalid', 'the connection closed before the end of the body');
   }
@@ -50,10 +57,15 @@ function countValues(json: Buffer): number {
 }
 
 export async function readBody(http: Context, bytesMax: number): Promise<unknown> {
-  const json = await readBytes(http.req.raw, bytesMax);
-  if (json.length === 0) return {};
   const { spend } = http.get('caller');
-  await spend(json.length / bytesPerValue);
+  // A large body is charged as it arrives, so that a caller cannot fill the memory at full speed.
+  let charged = 0;
+  const json = await readBytes(http.req.raw, bytesMax, (bytes) => {
+    charged += bytes;
+    return spend(bytes / bytesPerValue);
+  });
+  if (json.length === 0) return {};
+  await spend((json.length - charged) / bytesPerValue);
   await spend(countValues(json));
   try {
     return JSON.parse(json.toString());

@@ -13,13 +13,13 @@ import { fakeTemporal } from '../support/fake-temporal.ts';
 async function site(settings = {}) {
   const api = await localApi(settings);
   onTestFinished(() => api.close());
-  const starts: any[] = [];
-  const temporal = Object.assign(fakeTemporal({ list: () => [] }, starts), { schedule: { list: () => [], create: async () => undefined } });
+  const [starts, running]: [any[], any[]] = [[], []];
+  const temporal = Object.assign(fakeTemporal({ list: (query) => running.filter(({ type }) => query.includes(type)) }, starts), { schedule: { list: () => [], create: async () => undefined } });
   api.backend.temporal = async () => temporal;
   const post = (path: string) => async (documents: string[], more = {}, send = api.admin) =>
     (await send(`POST /v1/${path}`, { files: [{ path: 'a.yaml', text: documents.join('\n---\n') }], ...more })).body;
   return {
-    ...api, starts, diff: post('diff'), apply: post('apply'),
+    ...api, starts, running, diff: post('diff'), apply: post('apply'),
     as: async (name: string, role: string) => sender(api.url, await api.token({ name, role })),
     exported: async (send = api.admin): Promise<string[]> => (await send('GET /v1/export')).body.files.map(({ text }: any) => text),
     propose: async (event: object, role: 'control' | 'operator' = 'control') =>
@@ -157,6 +157,8 @@ it('neither creates nor starts a VM that may live elsewhere', async () => {
   expect(states(await a.diff(files))).toBe('away elsewhere, db planned, unprotected blocked');
   expect(states(await a.diff(files, { role: 'primary' }))).toBe('away elsewhere, db planned, unprotected planned');
   expect(states(await a.diff(files, { role: 'recovery' }))).toBe('away elsewhere, unprotected elsewhere');
+  a.running.push({ type: 'handOverVms', workflowId: 'handover/shop' });
+  expect(states(await a.apply(files))).toContain('db blocked');
   await repository.seal({ vm: 'db', branch: 'main', seal: { successor: 'recovered', epoch: 2 } });
   expect(states(await a.apply(files))).toBe('away elsewhere, db elsewhere, unprotected blocked');
   renameSync(directory, `${directory}-unmounted`);

@@ -2,8 +2,12 @@
  * Whether a VM lives elsewhere, so that creating or starting it here would make a second copy.
  * A repository that cannot be read never counts as a no.
  */
+import { revertVmType } from '../../../contracts/guest/snapshot.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
+import { handOverVmsType, recoverVmsType } from '../../../contracts/recovery/recovery.ts';
 import { currentBranch, deletedSuccessor } from '../../../contracts/recovery/repository.ts';
+import { restoreVmType } from '../../../contracts/recovery/restore.ts';
+import { failbackSiteType } from '../../../contracts/sites/failback.ts';
 import type { Repository } from '../../../lib/repository/repository.ts';
 import { followRenewals } from '../../../lib/repository/succession.ts';
 import { failureOfError } from '../../failure-of-error.ts';
@@ -53,6 +57,28 @@ export async function findRecovery(cluster: Cluster, entry: VmEntry): Promise<Ho
     return seal === null || seal.successor === deletedSuccessor ? undefined
       : elsewhere(`it was recovered or handed over through ${last.repository}`);
   });
+}
+
+const transferTypes =
+  [handOverVmsType, recoverVmsType, failbackSiteType, restoreVmType, revertVmType];
+
+/** These keep a VM stopped on purpose, before the ledger or a repository shows why. */
+export async function findTransfer(cluster: Cluster, entry: VmEntry): Promise<Hold | undefined> {
+  const running = await cluster.once('transfers', async () => {
+    const query =
+      `ExecutionStatus = 'Running' AND WorkflowType IN ('${transferTypes.join("','")}')`;
+    const ids: string[] = [];
+    const { workflow } = await cluster.backend.temporal();
+    for await (const run of workflow.list({ query })) ids.push(run.workflowId);
+    return ids;
+  });
+  // Only these two have their VM in their id.
+  const isMoving =
+    running.some((id) => !/^re(store|vert)\//.test(id) || id.includes(`/${entry.vm}/`));
+  if (!isMoving && (entry.recovery === undefined || entry.lastStarted > 0)) return undefined;
+  return { state: 'blocked', reason: isMoving
+    ? 'a handover, recovery or restore is running; apply again after it'
+    : 'its recovery has not started it; repeat `novacron recover`' };
 }
 
 const findHistory = (cluster: Cluster, repository: string, vm: string): Promise<Hold | undefined> =>

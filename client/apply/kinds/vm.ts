@@ -15,7 +15,7 @@ import {
   protectionText, specOf, storedProtection, vmDocument, type VmDocument,
 } from './vm-document.ts';
 import { diskText, planEdit, planLabels, wantedSpec } from './vm-edit.ts';
-import { findOtherCopy, findRecovery, residenceOf } from './vm-residence.ts';
+import { findOtherCopy, findRecovery, findTransfer, residenceOf } from './vm-residence.ts';
 
 interface FoundVm extends Found {
   readonly entry: VmEntry;
@@ -123,6 +123,7 @@ async function planChange(wanted: Wanted<VmDocument>, entry: VmEntry, cluster: C
   return {
     differences: parts.flatMap((part) => part.differences), steps,
     hold: (mayRun ? await findRecovery(cluster, entry) : undefined)
+      ?? (power.steps[0]?.operation === 'startVm' ? await findTransfer(cluster, entry) : undefined)
       ?? parts.find((part) => part.hold)?.hold ?? waiting,
     warnings: imageWarnings(value, entry),
   };

@@ -164,8 +164,9 @@ export class Round {
     this.#progress.set(key, own);
     if (own.state === 'failed') return own;
     if (own.run !== undefined) {
-      // The comparison saw it halfway, so the next round takes the result and compares again.
-      await this.#await(key, { ...own });
+      // The comparison saw it halfway, so the next round compares again. A workflow of somebody
+      // else is only awaited.
+      await this.#await(key, own.started.length > 0 ? own : { ...own });
       return own;
     }
     if (change !== null && change.state !== 'planned') return { ...change, action: own.action };
