@@ -26,6 +26,7 @@ export interface Terms {
   readonly set?: string | undefined;
   readonly restart?: boolean | undefined;
   readonly prune?: boolean | undefined;
+  readonly untracked?: boolean | undefined;
   readonly denial: Denial;
 }
 

@@ -104,6 +104,7 @@ it('names the author of each field that has drifted, and none for a change of th
   expect(authors((await a.admin('GET /v1/drift')).body)).toEqual(drift);
   expect(authors(await a.diff(files.map((text) => text.replace('memory: 1G', 'memory: 2G'))))).toEqual([...drift, 'memory undefined']);
   await a.apply(files);
+  await a.apply([rules('extra')], { untracked: true });
   expect((await a.admin('GET /v1/drift')).body).toEqual({ objectCount: 2, changes: [] });
 });
 
@@ -119,6 +120,7 @@ it('prunes only on request, only its own set, and never a namesake', async () =>
     [{ name: 'db', state: 'needs-prune', deletedDisks: ['data (1GiB)'] }, { name: 'old', state: 'needs-prune' }]);
   expect(states(await a.apply(kept, { prune: true }))).toMatch(/--set/);
   expect(states(await a.apply(['# empty'], pruning))).toMatch(/no document/);
+  expect(states(await a.apply([], { ...pruning, files: [{ path: 'a', text: kept[0] }, { path: 'b', text: '' }] }))).toMatch(/^b:1: the file is empty/);
   expect(states(await a.apply([...kept, shop], pruning))).toBe('shop blocked, db blocked, old blocked');
   await a.propose({ kind: 'delete', vm: 'db', epoch: 1 });
   await a.addVm('db');

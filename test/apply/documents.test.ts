@@ -55,9 +55,9 @@ it.each([
 it('reads each file of a folder once, and fails where it cannot', () => {
   const folder = scratch();
   for (const name of ['vms', '.github']) mkdirSync(join(folder, name));
-  for (const name of ['a.YML', 'README.md', 'vms/b.json', '.github/ci.yaml']) writeFileSync(join(folder, name), '');
+  for (const name of ['a.YML', 'README.md', 'vms/店.json', '.github/ci.yaml']) writeFileSync(join(folder, name), '');
   symlinkSync(folder, join(folder, 'vms/loop'));
-  expect(readFiles(['.', 'a.YML'], folder).map(({ path }) => path)).toEqual(['a.YML', 'vms/b.json']);
+  expect(readFiles(['.', 'a.YML'], folder).map(({ path }) => path)).toEqual(['a.YML', 'vms/店.json']);
   symlinkSync('unmounted', join(folder, 'more'));
   expect(() => readFiles(['.'], folder)).toThrow(/more: cannot be read/);
 });

@@ -39,11 +39,11 @@ describeWith('the cluster as files', [...missingForLab(), ...missingPrograms('pr
     tier = await FastTier.raise({ machineCount: 3, shared: ['/mnt/backups'] });
     await tier.placeSmallGuest();
     mkdirSync(join(tier.media, 'site'));
-    for (const number of [1, 2]) {
+    await Promise.all([1, 2].map(async (number) => {
       await tier.lab.start({ name: `images-${number}`, namespace: tier.machine(number).namespace, ready: 'none',
         command: ['python3', '-m', 'http.server', '--bind', '127.0.0.1', '--directory', tier.media] });
       await tier.machine(number).run(`novacron init; novacron repository add backups /mnt/backups/${number} --key-file /media/key${number}`);
-    }
+    }));
   }, testMsMax);
   afterAll(() => tier?.lower(), testMsMax);
 
@@ -96,21 +96,6 @@ describeWith('the cluster as files', [...missingForLab(), ...missingPrograms('pr
     await prometheus.stop();
   }, testMsMax);
 
-  it('gives a VM to an edge host that is offline', async () => {
-    const { token } = await tier.machine(1).novacron<{ token: string }>('join-token --edge');
-    await tier.machine(3).run('novacron join -', token);
-    await tier.machine(3).cutPower();
-    write('till.yaml', till);
-    expect(await type('novacron apply till.yaml')).toContain('no edge host has that label');
-    await type('novacron host label h3 kind=shop; novacron host label h1 kind=shop');
-    await expect.poll(() => tier.machine(1).run('novacron edge list'), patiently).toContain('absent');
-    expect(await type('novacron apply till.yaml && novacron apply till.yaml')).toMatch(/1 waiting, 0 unchanged\n\[0\]$/);
-    await tier.machine(3).boot();
-    await expect.poll(() => tier.machine(1).run('novacron diff /media/till.yaml'), patiently).toMatch(/^1 unchanged/);
-    expect(vmms(3, 'till-h3')).toHaveLength(1);
-    await tier.machine(3).cutPower();
-  }, testMsMax);
-
   it('prepares a recovery site, and never makes a second copy at either', async () => {
     await type('novacron repository remove backups --yes; novacron repository add backups /mnt/backups/1 --key-file key1', 2);
     write('site/web.yaml', web.replace('labels:', 'state: running\nlabels:'));
@@ -124,5 +109,19 @@ describeWith('the cluster as files', [...missingForLab(), ...missingPrograms('pr
     expect(await type('novacron apply site/ --restart')).toMatch(/VM\/web: elsewhere[^]*\[0\]$/);
     expect(await type('novacron vm delete web --yes; novacron apply site/ --role primary')).toMatch(/VM\/web: elsewhere: backups has its points/);
     expect([vmms(1).length, vmms(2).length]).toEqual([0, 1]);
+  }, testMsMax);
+
+  it('gives a VM to an edge host that is offline', async () => {
+    const { token } = await tier.machine(1).novacron<{ token: string }>('join-token --edge');
+    await tier.machine(3).run('novacron join -', token);
+    await tier.machine(3).cutPower();
+    write('till.yaml', till);
+    expect(await type('novacron apply till.yaml')).toContain('no edge host has that label');
+    await type('novacron host label h3 kind=shop; novacron host label h1 kind=shop');
+    await expect.poll(() => tier.machine(1).run('novacron edge list'), patiently).toContain('absent');
+    expect(await type('novacron apply till.yaml && novacron apply till.yaml')).toMatch(/1 waiting, 0 unchanged\n\[0\]$/);
+    await tier.machine(3).boot();
+    await expect.poll(() => tier.machine(1).run('novacron diff /media/till.yaml'), patiently).toMatch(/^1 unchanged/);
+    expect(vmms(3, 'till-h3')).toHaveLength(1);
   }, testMsMax);
 });

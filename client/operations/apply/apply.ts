@@ -23,6 +23,7 @@ const input = {
     help: 'a recovery site creates and starts no VM; default: the role of the last apply' }),
   restart: kinds.toggle('restart running VMs whose changes need it'),
   prune: kinds.toggle('delete the set\'s objects and disks that the files no longer have'),
+  untracked: kinds.toggle('do not record the objects for drift and pruning'),
 };
 /** JSON doubles each line end and quote. */
 const ofFiles = { resource: 'cluster', bodyBytesMax: 2 * applyLimits.bytesMax } as const;

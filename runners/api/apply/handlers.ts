@@ -31,6 +31,12 @@ async function readRequest(call: Call, rowOf: RowOf, { files, role, ...consents 
   if (consents.prune && consents.set === undefined) {
     throw new CodedError('input/invalid', 'pruning needs the name of the set: add --set NAME');
   }
+  if (consents.untracked && consents.set !== undefined) {
+    throw new CodedError('input/invalid', 'a set tracks its objects: leave out --untracked');
+  }
+  // A failed generator leaves one, and its objects would be deleted.
+  refuseProblems(files.filter(({ text }) => consents.prune && text.trim() === '').map(({ path }) =>
+    ({ file: path, line: 1, message: 'the file is empty; to prune its objects, delete it' })));
   const [stored, warnings] = [await clusterOf(call), new Set(parsed.warnings)];
   const cluster: Cluster = {
     ...stored, role: role ?? stored.role, warn: (more) => more.forEach((one) => warnings.add(one)),

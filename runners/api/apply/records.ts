@@ -18,8 +18,9 @@ export async function storeApplied(
 
 /** Takes the objects that are as their documents say, or that this apply has created or deleted. */
 export async function recordApplied(
-  cluster: Cluster, kind: Kind, items: readonly Item[], { set, denial }: Terms,
+  cluster: Cluster, kind: Kind, items: readonly Item[], { set, untracked, denial }: Terms,
 ): Promise<void> {
+  if (untracked) return;
   const created = items.flatMap(({ document, found }) => (document && !found ? document.name : []));
   const fresh = created.length > 0 ? await kind.observe(cluster, created) : undefined;
   await storeApplied(cluster, items.flatMap((item): [string, Applied | null][] => {

@@ -47,7 +47,7 @@ export const alternatives: Record<string, Input> = {
   at: { to: 'west/h2', at: '192.0.2.1:7410' }, rdma: { rdma: true }, trustGuest: { trustGuest: true },
   cron: { cron: '@daily', timeZone: 'Europe/Berlin', every: undefined }, replace: { replace: true, as: undefined },
   server: { server: '127.0.0.1:5353', secretKey: tsigKey, hook: undefined },
-  update: { update: true },
+  untracked: { untracked: true }, update: { update: true },
   id: { id: 'browser-1', user: undefined },
   perMember: { query: 'sum(up)', perMember: 2.5, cpu: undefined },
 };
@@ -69,7 +69,7 @@ const labels = ({ set, remove }: Input): string => `${set ? 'tier=db' : ''} ${re
 const toHosts = { values: { to: hosts } };
 /** The command pages by itself. */
 const paged = { values: { limit: 1_000, cursor: undefined, from: undefined }, needs: ['limit'] };
-const applied = { files: [{ path: 'site.json', text: JSON.stringify(site) }], set: 'site', role: 'primary', prune: true, resume: undefined };
+const applied = { files: [{ path: 'site.json', text: JSON.stringify(site) }], set: 'site', role: 'primary', prune: true, resume: undefined, untracked: undefined };
 const ofNow = { values: { days: undefined } };
 const offsite = { values: { name: 'offsite' } };
 const flag = { values: { name: 'compression' } };
