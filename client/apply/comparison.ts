@@ -125,15 +125,18 @@ export class Comparison {
     const all = await kind.observe(this.#cluster, names);
     const users = new Map(this.#documents.flatMap((one) =>
       (kindNamed(one.kind).uses?.(one.value) ?? []).map((key) => [key, one] as const)));
-    const stuck = this.changes.find(isStuck);
-    return names.flatMap((name) => {
+    const { changes } = this;
+    const stuck = changes.find(isStuck);
+    const holds = await mapLimited(names.map((name) => all.get(name)), 8, async (found) =>
+      found && (found.hold ?? kind.keep?.(found, this.#cluster, changes)));
+    return names.flatMap((name, at) => {
       const [key, found] = [keyOf({ ...kind, name }), all.get(name)];
       if (denial(kind.rights.read, subjectOf(kind.kind, name, found)) !== null) return [];
       const isSame = found !== undefined && found.identity === applied.get(key)?.identity;
       const plan =
-        { differences: [], steps: isSame && !found.hold ? kind.remove(name, found) : [] };
+        { differences: [], steps: isSame && !holds[at] ? kind.remove(name, found) : [] };
       const user = users.get(key);
-      const verdict: Verdict = found?.hold ?? (user ? blocked(`${placeText(user)} still uses it`)
+      const verdict: Verdict = holds[at] ?? (user ? blocked(`${placeText(user)} still uses it`)
         : !prune ? { state: 'needs-prune' }
           : stuck ? blocked(`nothing is pruned until ${keyOf(stuck)} is settled`)
             : { state: 'planned' });
@@ -170,6 +173,11 @@ export class Comparison {
     // Otherwise a viewer could test guesses of a secret.
     const value = denial(kind.rights.write, subject) === null
       ? document.value : withoutSecrets(document.value);
+    const skipped = value === document.value ? [] : hiddenFields(value);
+    if (skipped.length > hiddenFields(document.value).length) {
+      cluster.warn?.([`${keyOf(document)}: ${skipped.join(', ')} was neither compared nor applied, `
+        + `which needs the right to ${kind.rights.write}`]);
+    }
     return kind.plan({ ...document, value: withSecretsOf(value, found.fields) }, found, cluster);
   }
 

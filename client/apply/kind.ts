@@ -73,6 +73,10 @@ export interface Kind<Value extends Head = Head, Actual extends Found = Found> {
   /** The objects that it needs, as `KIND/NAME`, of kinds that come earlier. */
   uses?(value: Value): readonly string[];
   plan(wanted: Wanted<Value>, found: Actual | undefined, cluster: Cluster): Plan | Promise<Plan>;
+  /** Why it must not be pruned now. `changes` are those planned so far. */
+  keep?(
+    found: Actual, cluster: Cluster, changes: readonly ObjectChange[],
+  ): Promise<Hold | undefined>;
   remove(name: string, found: Actual): readonly Step[];
 }
 

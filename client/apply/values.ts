@@ -3,6 +3,7 @@ import { stringify } from 'yaml';
 import { hidden, secretPath } from '../../contracts/api/audit.ts';
 import type { FieldDifference } from '../../contracts/apply/report.ts';
 import { differences, isGroup, type SpecChange } from '../../contracts/guest/spec-versions.ts';
+import { canonicalJson } from '../../lib/canonical-json.ts';
 import { intervalText } from '../parse.ts';
 
 export type Group = Readonly<Record<string, unknown>>;
@@ -72,11 +73,20 @@ export const withoutSecrets = <Value>(value: Value, field = ''): Value =>
   mapTexts(value, (text, path) =>
     (isSecret(path.at(-1)!, text) ? markFor(path.at(-1)!) : text), field.split('.')) as Value;
 
-/** A hidden value stands for the one that the cluster has. */
+const valueAt = (root: unknown, path: readonly string[]): unknown =>
+  path.reduce((group, key) => (group as Group | undefined)?.[key], root);
+
+/** A hidden value stands for the secret that the cluster has in the same place. */
 export const withSecretsOf = <Value>(value: Value, found: Group): Value =>
-  mapTexts(value, (text, path) => (!isMark(text, path) ? text
-    : path.reduce<unknown>((group, key) => (group as Group | undefined)?.[key], found) ?? text),
-  ) as Value;
+  mapTexts(value, (text, path) => {
+    if (!isMark(text, path)) return text;
+    // Positions mean the same only while a list is unchanged.
+    const end = path.findLastIndex((key) => /^\d+$/.test(key));
+    const [list, old] = [value, found]
+      .map((root) => withoutSecrets(valueAt(root, path.slice(0, end))));
+    const isMoved = end >= 0 && canonicalJson(list) !== canonicalJson(old);
+    return isMoved ? text : valueAt(found, path) ?? text;
+  }) as Value;
 
 export function hiddenFields(value: unknown): string[] {
   const fields: string[] = [];

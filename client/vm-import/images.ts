@@ -9,6 +9,7 @@ import type { Ledger } from '../../contracts/ownership.ts';
 import { checksumPattern, imageNamePattern } from '../../contracts/status/inventory.ts';
 import { fileKey } from '../../contracts/vm-index/query.ts';
 import { flushDirectory } from '../../lib/atomic-file.ts';
+import { openDownload } from '../../lib/download.ts';
 import { findImageProblem } from '../../lib/image/damage.ts';
 import { readImageHeader } from '../../lib/image/header.ts';
 import type { ClientContext } from '../context.ts';
@@ -80,8 +81,7 @@ async function download(
   url: URL, path: string, signal: AbortSignal, onProgress?: (bytes: number) => void,
 ): Promise<void> {
   try {
-    const { ok, status, body } = await fetch(url, { signal });
-    if (!ok || body === null) throw new Error(`HTTP status ${status}`);
+    const body = await openDownload(url, signal);
     await writeWithinSpace((async function* () {
       let bytes = 0;
       for await (const chunk of body as AsyncIterable<Buffer>) {

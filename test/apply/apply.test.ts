@@ -83,10 +83,18 @@ it('keeps secrets out of exports, diffs, records and the audit log', async () =>
     (await a.admin('GET /v1/audit')).body, await (await a.backend.ledger()).readRecords({ of: 'applied' })];
   expect(JSON.stringify(shown)).not.toContain('hunter');
   expect(states(shown[1])).toBe('example.net planned, small planned');
-  expect(states(await a.diff(secrets('hunter33'), {}, await a.as('eve', 'viewer')))).toBe('');
+  expect(await a.diff(secrets('hunter33'), {}, await a.as('eve', 'viewer')))
+    .toMatchObject({ changes: [], warnings: Array(2).fill(expect.stringContaining('neither compared')) });
   expect(states(await a.apply((await a.exported()).map((text) => text.replace('30s', '40s').replace('vcpuCount: 1', 'vcpuCount: 2'))))).toBe('example.net done, small done');
   expect((await a.diff(secrets('hunter22'))).changes).toMatchObject([{ differences: [{ field: 'vcpuCount' }] }]);
   expect(states(await b.apply(await a.exported()))).toBe('example.net blocked, small blocked, db blocked');
+});
+
+it('does not give a hidden value to another item of a list', async () => {
+  const a = await site();
+  const checked = (...paths: string[]) => [template(`health: {checks: [${paths.map((path) => `{address: 192.0.2.1, http: {path: "${path}"}}`).join()}]}`)];
+  await a.apply(checked('/live', '/ready?token=a'));
+  expect([states(await a.diff(checked('/live', '/(hidden)'))), states(await a.diff(checked('/(hidden)')))]).toEqual(['', 'small blocked']);
 });
 
 it('names the author of each field that has drifted, and none for a change of the files', async () => {
@@ -120,10 +128,12 @@ it('prunes only on request, only its own set, and never a namesake', async () =>
     [{ name: 'db', state: 'needs-prune', deletedDisks: ['data (1GiB)'] }, { name: 'old', state: 'needs-prune' }]);
   expect(states(await a.apply(kept, { prune: true }))).toMatch(/--set/);
   expect(states(await a.apply(['# empty'], pruning))).toMatch(/no document/);
-  expect(states(await a.apply([], { ...pruning, files: [{ path: 'a', text: kept[0] }, { path: 'b', text: '' }] }))).toMatch(/^b:1: the file is empty/);
+  expect(states(await a.apply([], { ...pruning, files: [{ path: 'a', text: kept[0] }, { path: 'b', text: '# generated' }] }))).toMatch(/^b:1: it has no document/);
   expect(states(await a.apply([...kept, shop], pruning))).toBe('shop blocked, db blocked, old blocked');
   await a.propose({ kind: 'delete', vm: 'db', epoch: 1 });
   await a.addVm('db');
+  expect(states(await a.diff(kept, pruning))).toBe('old planned');
+  await a.apply([vm('db')]);
   expect(states(await a.apply(kept, pruning))).toBe('old done');
   expect((await a.admin('GET /v1/firewall')).body.ruleSets).toMatchObject([{ name: 'kept' }, { name: 'other' }]);
   expect(a.starts).toEqual([]);
@@ -159,10 +169,15 @@ it('neither creates nor starts a VM that may live elsewhere', async () => {
   expect(states(await a.diff(files))).toBe('away elsewhere, db planned, unprotected blocked');
   expect(states(await a.diff(files, { role: 'primary' }))).toBe('away elsewhere, db planned, unprotected planned');
   expect(states(await a.diff(files, { role: 'recovery' }))).toBe('away elsewhere, unprotected elsewhere');
+  await a.apply([vm('db')], { set: 'one' });
+  const pruned = async (document = vm('other')) => states(await a.diff([document], { set: 'one', prune: true }));
+  expect([await pruned(), await pruned(away)]).toEqual(['other planned, db planned', 'away elsewhere, db blocked']);
   a.running.push({ type: 'handOverVms', workflowId: 'handover/shop' });
   expect(states(await a.apply(files))).toContain('db blocked');
+  expect(await pruned()).toBe('other planned, db blocked');
   await repository.seal({ vm: 'db', branch: 'main', seal: { successor: 'recovered', epoch: 2 } });
   expect(states(await a.apply(files))).toBe('away elsewhere, db elsewhere, unprotected blocked');
+  expect(await pruned()).toBe('other planned, db elsewhere');
   renameSync(directory, `${directory}-unmounted`);
   expect(states(await a.apply(files))).toBe('away blocked, db blocked, unprotected blocked');
   await a.apply(files, { role: 'recovery' });

@@ -58,6 +58,8 @@ it('reads each file of a folder once, and fails where it cannot', () => {
   for (const name of ['a.YML', 'README.md', 'vms/店.json', '.github/ci.yaml']) writeFileSync(join(folder, name), '');
   symlinkSync(folder, join(folder, 'vms/loop'));
   expect(readFiles(['.', 'a.YML'], folder).map(({ path }) => path)).toEqual(['a.YML', 'vms/店.json']);
+  mkdirSync(join(folder, 'submodule'));
+  expect(readFiles(['.'], folder)).toContainEqual({ path: 'submodule', text: '' });
   symlinkSync('unmounted', join(folder, 'more'));
   expect(() => readFiles(['.'], folder)).toThrow(/more: cannot be read/);
 });

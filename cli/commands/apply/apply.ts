@@ -1,6 +1,6 @@
 /** `novacron export`, `diff`, `apply`, `drift …` and `host download-image`. */
 import { existsSync } from 'node:fs';
-import { mkdir, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Command } from 'commander';
 import type { InputOf } from '../../../client/definition.ts';
@@ -93,6 +93,10 @@ async function writeExport(
   } catch (error) {
     throw new CodedError('input/invalid', `${folder}: ${(error as Error).message}`);
   }
+  const others = (await readdir(root))
+    .filter((name) => name.endsWith('.yaml') && !files.some(({ path }) => path === name));
+  context.warn?.(others.map((name) =>
+    `${join(folder, name)} is not from this export; delete it if its objects are gone`));
   return done(result, `wrote ${count} object(s) to ${folder}: ${
     files.map(({ path }) => path).join(', ')}`);
 }

@@ -53,7 +53,7 @@ async function add(context: Context, name: string, options: Options): Promise<Co
   const input = { files: [{ path: name, text: `${text}\n` }] };
   const other = options.replace ? undefined : (await diffFiles.run(context, input)).changes
     .find(({ kind, action }) => kind === 'Template' && action === 'update');
-  if (other === undefined) return applyTexts(context, input);
+  if (other === undefined) return applyTexts(context, { ...input, untracked: true });
   throw new CodedError('input/invalid', `the template ${other.name} exists, and differs in ${
     other.differences.map(({ field }) => field).join(', ')}; add --replace, or --as NAME`);
 }

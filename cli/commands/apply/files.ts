@@ -25,9 +25,11 @@ export function readFiles(paths: readonly string[], folder: string): TextFile[] 
     if (seen.has(real)) return;
     seen.add(real);
     if (!stats.isDirectory()) return add(path, readInputText(full, { bytesMax }));
-    for (const name of readdirSync(full).sort()) {
-      if (!name.startsWith('.')) visit(join(path, name), false);
-    }
+    const names = readdirSync(full).filter((name) => !name.startsWith('.'));
+    const count = files.length;
+    for (const name of names.sort()) visit(join(path, name), false);
+    // It may be a mount or a submodule that is missing. As an empty file, it prevents pruning.
+    if (names.length === 0 || (isNamed && files.length === count)) add(path, '');
   };
   for (const path of paths) {
     const bytesBefore = bytes;

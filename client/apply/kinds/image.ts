@@ -2,6 +2,7 @@
 import { z } from 'zod';
 import { hidden } from '../../../contracts/api/audit.ts';
 import { hostName } from '../../../contracts/api/requests.ts';
+import { imagePathsOf } from '../../../contracts/edge/host.ts';
 import { imageHostsOf } from '../../../contracts/guest/images.ts';
 import { fromText } from '../../../contracts/input/fields.ts';
 import { addProblem } from '../../../contracts/input/problems.ts';
@@ -54,6 +55,13 @@ export const imageKind = defineKind<z.infer<typeof schema>, FoundImage>({
     if (host === undefined) return held('blocked', 'no core host answers');
     const input = { host, name, url, checksum };
     return { differences: [], steps: [{ operation: 'downloadImage', input }] };
+  },
+  keep: async ({ copies }, { templates }, changes) => {
+    const going = changes.filter(({ kind, action }) => kind === 'Template' && action === 'delete');
+    const user = [...(await templates()).values()].find((spec) =>
+      copies.some(({ path }) => imagePathsOf(spec).includes(path))
+      && !going.some(({ name }) => name === spec.name));
+    return user && { state: 'blocked', reason: `the template ${user.name} still uses it` };
   },
   remove: (_, { copies }) =>
     copies.map(({ host, path }) => ({ operation: 'deleteImage', input: { host, path } })),

@@ -1,4 +1,5 @@
 /** `kind: VM`. Its host is never compared, because VMs migrate. */
+import type { ObjectChange } from '../../../contracts/apply/report.ts';
 import { isAbsent, isEdge } from '../../../contracts/edge/host.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import { isVmName } from '../../../contracts/identity.ts';
@@ -118,15 +119,31 @@ async function planChange(wanted: Wanted<VmDocument>, entry: VmEntry, cluster: C
     planProtection(value, entry, host)];
   const steps = parts.flatMap((part) => part.steps);
   const mayRun = steps.some(({ operation }) => operation !== 'labelVm' && operation !== 'stopVm');
+  const boots = steps.some(({ operation, needs }) => operation === 'startVm' || needs);
   const waiting: Hold | undefined = pending && !pending.failure
     ? { state: 'waiting', reason: `${owner} has yet to ${pending.command} it` } : undefined;
   return {
     differences: parts.flatMap((part) => part.differences), steps,
     hold: (mayRun ? await findRecovery(cluster, entry) : undefined)
-      ?? (power.steps[0]?.operation === 'startVm' ? await findTransfer(cluster, entry) : undefined)
+      ?? (boots ? await findTransfer(cluster, entry) : undefined)
       ?? parts.find((part) => part.hold)?.hold ?? waiting,
     warnings: imageWarnings(value, entry),
   };
+}
+
+/** A VM that was renamed in the files stays until the one that may replace it exists. */
+async function findMissingSuccessor(
+  { owner }: VmEntry, cluster: Cluster, changes: readonly ObjectChange[],
+): Promise<Hold | undefined> {
+  const entries = await cluster.once('entries', async () => new Map<string, VmEntry>(
+    (await (await cluster.backend.ledger()).listVms()).map((entry) => [entry.vm, entry])));
+  const next = changes.find(({ kind, name, state }) => {
+    const entry = entries.get(name);
+    return kind === 'VM' && (entry ? entry.owner === owner && entry.pending?.command === 'create'
+      : state === 'elsewhere' && cluster.role !== 'recovery' && !cluster.applied.has(`VM/${name}`));
+  });
+  return next && { state: 'blocked',
+    reason: `${next.name} may replace it and does not exist here yet; prune again once it does` };
 }
 
 export const vmKind = defineKind<VmDocument, FoundVm>({
@@ -156,6 +173,8 @@ export const vmKind = defineKind<VmDocument, FoundVm>({
     return found === undefined
       ? planCreation(value, cluster) : planChange({ ...wanted, value }, found.entry, cluster);
   },
+  keep: async ({ entry }, cluster, changes) => await findRecovery(cluster, entry)
+    ?? await findTransfer(cluster, entry) ?? await findMissingSuccessor(entry, cluster, changes),
   remove: (vm, { entry: { spec } }) => [{
     operation: 'deleteVm', input: { vm },
     deletedDisks: spec.disks.filter(({ volume }) => volume === 'local').map(diskText),

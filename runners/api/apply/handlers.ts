@@ -34,9 +34,10 @@ async function readRequest(call: Call, rowOf: RowOf, { files, role, ...consents 
   if (consents.untracked && consents.set !== undefined) {
     throw new CodedError('input/invalid', 'a set tracks its objects: leave out --untracked');
   }
-  // A failed generator leaves one, and its objects would be deleted.
-  refuseProblems(files.filter(({ text }) => consents.prune && text.trim() === '').map(({ path }) =>
-    ({ file: path, line: 1, message: 'the file is empty; to prune its objects, delete it' })));
+  // A failed generator leaves an empty file, and its objects would be deleted.
+  const used = new Set(parsed.documents.map(({ file }) => file));
+  refuseProblems(files.filter(({ path }) => consents.prune && !used.has(path)).map(({ path }) =>
+    ({ file: path, line: 1, message: 'it has no document; to prune, remove it first' })));
   const [stored, warnings] = [await clusterOf(call), new Set(parsed.warnings)];
   const cluster: Cluster = {
     ...stored, role: role ?? stored.role, warn: (more) => more.forEach((one) => warnings.add(one)),

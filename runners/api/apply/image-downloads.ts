@@ -8,6 +8,7 @@ import { changeImageOn, refuseTakenImage } from '../../../client/host-status/inv
 import type { downloadImage } from '../../../client/operations/apply/apply.ts';
 import { downloadFailure } from '../../../client/vm-import/images.ts';
 import { CodedError } from '../../../contracts/failures.ts';
+import { openDownload } from '../../../lib/download.ts';
 
 const answerAfterMs = 10_000;
 const abandonedAfterMs = 120_000;
@@ -19,10 +20,8 @@ async function transfer(
   progress: { receivedBytes: number },
 ): Promise<void> {
   await refuseTakenImage(context, name);
-  const { ok, status, body, headers } =
-    await fetch(url, { signal, headers: { 'accept-encoding': 'identity' } });
-  if (!ok || body === null) throw new Error(`HTTP status ${status}`);
-  const sizeBytes = Number(headers.get('content-length'));
+  const body = await openDownload(new URL(url), signal);
+  const sizeBytes = Number(body.headers['content-length']);
   if (!(sizeBytes > 0)) throw new Error('the server states no size; use `novacron image add`');
   const socket =
     await changeImageOn(context, host, { version: 1, op: 'upload', name, sizeBytes, checksum });

@@ -28,7 +28,9 @@ export async function recordApplied(
     const name = key.slice(kind.kind.length + 1);
     const [old, found] = [cluster.applied.get(key), item.found ?? fresh?.get(name)];
     const record: Applied | undefined = document && plain({
-      set: set ?? old?.set, document: withoutSecrets(document.written), identity: found?.identity,
+      // A later VM of the same name does not inherit the set.
+      set: set ?? (old?.identity === found?.identity ? old?.set : undefined),
+      document: withoutSecrets(document.written), identity: found?.identity,
       project: found?.project, atMs: cluster.world.now(),
     });
     const isCurrent = plan.steps.length === 0

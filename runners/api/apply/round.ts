@@ -111,7 +111,8 @@ export class Round {
       const key = `VM/${subject.vm}`;
       if (!keys.has(key) || this.#progress.has(key)) continue;
       if (terms.denial('getVm', subject) !== null) continue;
-      this.#progress.set(key, { action: 'none', state: 'running', started: [], run: idOfRun(run) });
+      const action = run.type === lifecycleWorkflow('edit').type ? 'update' : 'none';
+      this.#progress.set(key, { action, state: 'running', started: [], run: idOfRun(run) });
     }
     for (const [key, own] of this.#progress) {
       if (own.run === undefined) continue;
@@ -119,7 +120,9 @@ export class Round {
       const subject = await subjectOfRun(backend, await findRun(backend, own.run));
       const refusal = terms.denial('getVm', subject);
       if (refusal !== null) throw new CodedError('api/forbidden', refusal);
-      if (await this.#hasEnded(key, own) && own.started.length === 0) this.#progress.delete(key);
+      if (!await this.#hasEnded(key, own) || own.started.length > 0) continue;
+      // A failed edit counts as this apply's own, so that it stops further restarts.
+      if (own.action === 'none' || own.state !== 'failed') this.#progress.delete(key);
     }
   }
 
@@ -140,6 +143,8 @@ export class Round {
       const broken = restarts(item) && !this.#progress.has(item.key) && due.find(({ key }) =>
         this.#progress.get(key)?.state === 'failed'
         && this.#progress.get(key)?.action === 'update');
+      const isQueued = restarts(item) && !this.#progress.has(item.key) && due.some(isBusy);
+      if (isQueued) return;
       const { action, state, reason, code } = !broken ? await this.#advance(item) : {
         ...item.change!, state: 'blocked' as const, reason: `${broken.key} has failed before it`,
       };
@@ -164,9 +169,8 @@ export class Round {
     this.#progress.set(key, own);
     if (own.state === 'failed') return own;
     if (own.run !== undefined) {
-      // The comparison saw it halfway, so the next round compares again. A workflow of somebody
-      // else is only awaited.
-      await this.#await(key, own.started.length > 0 ? own : { ...own });
+      // The comparison saw it halfway, so the next round compares again.
+      await this.#await(key, { ...own });
       return own;
     }
     if (change !== null && change.state !== 'planned') return { ...change, action: own.action };
