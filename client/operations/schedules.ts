@@ -220,6 +220,7 @@ export const listSchedules = listOperation({
   route: 'GET /v1/schedules', command: 'schedule list', access: 'read', resource: 'cluster',
   summary: 'List schedules with their next and latest firing',
   perform: async (context) => (await schedulesIn(context)).list(),
+  present: (schedules) => schedules.map(({ input: _input, ...schedule }) => schedule),
   item: resources.schedule, key: ({ name }) => name,
 });
 

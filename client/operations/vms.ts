@@ -6,6 +6,7 @@ import * as resources from '../../contracts/api/resources.ts';
 import * as results from '../../contracts/api/results/index.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { specChanges, type SpecChanges } from '../../contracts/guest/edit.ts';
+import { refreshedSpec } from '../../contracts/guest/refreshed-spec.ts';
 import { checkInput } from '../../contracts/input/problems.ts';
 import { parseVmRequest, vmRequest, type VmSpecInput } from '../../contracts/input/vm-request.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
@@ -54,11 +55,20 @@ export const getVm = operation({
   perform: async (context, { vm }) =>
     vmOf(context, await readEntry(context, vm), await (await context.backend.ledger()).listHosts()),
   present: (vm) => {
-    const { spec } = vm.entry;
+    const { spec, protection } = vm.entry;
     const boot = { ...spec.boot, cloudInitUserData: undefined };
-    return { ...summaryOf(vm), spec: { ...spec, boot } as VmSpec };
+    return { ...summaryOf(vm), spec: { ...spec, boot } as VmSpec, protection };
   },
   output: resources.vm,
+});
+
+export const compareSpec = operation({
+  route: 'POST /v1/vms/{vm}/compare', ...ownVm, access: 'read',
+  summary: 'Return a spec as it was written, with the VM\'s values where they differ',
+  input: { spec: required(kinds.passed<object>(json.anyObject)) },
+  perform: async (context, { vm, spec }) =>
+    refreshedSpec(spec, (await readEntry(context, vm)).spec),
+  output: z.object({ spec: resources.details, otherDevices: z.array(z.string()) }),
 });
 
 export const getVmAddresses = operation({

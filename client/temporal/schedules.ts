@@ -26,6 +26,8 @@ export interface Schedule {
   /** Such as "0 2 * * * (UTC)" or "every 6h". */
   readonly when: string;
   readonly paused: boolean;
+  /** How late a missed firing may still start. */
+  readonly catchUpMs?: number;
   /** The next few firing times, ms since the epoch. */
   readonly nextAtMs: readonly number[];
   readonly firedCount: number;
@@ -126,7 +128,7 @@ export class TemporalSchedules {
     const { namespace } = this.#client.options;
     return {
       name, action, input, summary: scheduledActions[action].summary({ ...input as object }),
-      when: whenOf(spec), paused: state.paused,
+      when: whenOf(spec), paused: state.paused, catchUpMs: found.policies.catchupWindow,
       nextAtMs: info.nextActionTimes.map((time) => time.getTime()),
       firedCount: info.numActionsTaken, skippedCount: info.numActionsSkippedOverlap,
       missedCount: info.numActionsMissedCatchupWindow,

@@ -57,6 +57,10 @@ export const vm = z.object({
   labels: z.record(text, text).optional(),
   createdAtMs: ms.optional().describe('Tells it from an earlier VM of the same name'),
   spec: details.optional().describe('Only for a single VM, and without cloud-init data'),
+  protection: z.object({
+    rpoMs: ms.nullable(), fencing: text, group: textOrNull,
+    applicationConsistentEveryMs: ms.nullable(), excludedDisks: texts.optional(),
+  }).optional().describe('Only for a single VM'),
 }).meta({ id: 'Vm' });
 
 export const host = z.object({
@@ -165,7 +169,8 @@ export const firing = z.object({
 export const schedule = z.object({
   name: text, action: text, summary: text, when: text, paused: z.boolean(), nextAtMs: z.array(ms),
   firedCount: z.int(), skippedCount: z.int(), missedCount: z.int(), firings: z.array(firing),
-  url: textOrNull,
+  url: textOrNull, catchUpMs: ms.optional(),
+  input: z.unknown().optional().describe('Of its workflow; only for a single schedule'),
   warnings: z.array(text).optional().describe('Why a new schedule may not do what was meant'),
 }).meta({ id: 'Schedule' });
 

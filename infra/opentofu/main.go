@@ -13,8 +13,6 @@ import (
 	"github.com/hashicorp/terraform-plugin-framework/providerserver"
 	"github.com/hashicorp/terraform-plugin-framework/resource"
 	"github.com/hashicorp/terraform-plugin-framework/types"
-
-	novacron "novacron/sdk"
 )
 
 type cluster struct{}
@@ -30,7 +28,7 @@ func (cluster) Schema(_ context.Context, _ provider.SchemaRequest, out *provider
 		},
 		"token": schema.StringAttribute{
 			Optional: true, Sensitive: true,
-			Description: "An operator's token. Default: NOVACRON_API_TOKEN.",
+			Description: "An operator's or an admin's token. Default: NOVACRON_API_TOKEN.",
 		},
 	}}
 }
@@ -50,14 +48,19 @@ func (cluster) Configure(
 			"Set url and token, or NOVACRON_API_URL and NOVACRON_API_TOKEN, before planning.")
 		return
 	}
-	api, err := novacron.Connect(url, token)
+	client, err := connect(url, token)
 	if !failed(&out.Diagnostics, "Cannot use "+url, err) {
-		out.ResourceData = api
+		out.ResourceData = client
 	}
 }
 
 func (cluster) Resources(context.Context) []func() resource.Resource {
-	return []func() resource.Resource{func() resource.Resource { return &vmResource{} }}
+	return []func() resource.Resource{
+		func() resource.Resource { return &vmResource{} },
+		resourceOf[protection]("novacron_protection", "vm"),
+		resourceOf[schedule]("novacron_schedule", "name"),
+		resourceOf[project]("novacron_project", "name"),
+	}
 }
 
 func (cluster) DataSources(context.Context) []func() datasource.DataSource { return nil }

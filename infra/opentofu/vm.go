@@ -1,15 +1,14 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
+	"strings"
 
-	"github.com/hashicorp/terraform-plugin-framework/diag"
 	"github.com/hashicorp/terraform-plugin-framework/path"
 	"github.com/hashicorp/terraform-plugin-framework/resource"
 	"github.com/hashicorp/terraform-plugin-framework/resource/schema"
+	"github.com/hashicorp/terraform-plugin-framework/resource/schema/int64planmodifier"
 	"github.com/hashicorp/terraform-plugin-framework/resource/schema/planmodifier"
 	"github.com/hashicorp/terraform-plugin-framework/resource/schema/stringplanmodifier"
 	"github.com/hashicorp/terraform-plugin-framework/types"
@@ -18,7 +17,7 @@ import (
 )
 
 // vmResource is novacron_vm. Only a new name replaces a VM, because that deletes its disks.
-type vmResource struct{ api *novacron.ClientWithResponses }
+type vmResource struct{ api api }
 
 type vm struct {
 	Name           types.String `tfsdk:"name"`
@@ -29,18 +28,7 @@ type vm struct {
 	PostCopy       types.String `tfsdk:"post_copy"`
 	AllowRestart   types.Bool   `tfsdk:"allow_restart"`
 	Grace          types.String `tfsdk:"grace"`
-}
-
-func failed(diagnostics *diag.Diagnostics, summary string, err error) bool {
-	if err != nil {
-		diagnostics.AddError(summary, err.Error())
-	}
-	return err != nil
-}
-
-func isUnknownVM(err error) bool {
-	refusal, isRefusal := errors.AsType[*novacron.Error](err)
-	return isRefusal && refusal.Code == "vm/unknown"
+	CreatedAtMs    types.Int64  `tfsdk:"created_at_ms"`
 }
 
 func (*vmResource) Metadata(_ context.Context, _ resource.MetadataRequest, out *resource.MetadataResponse) {
@@ -48,25 +36,21 @@ func (*vmResource) Metadata(_ context.Context, _ resource.MetadataRequest, out *
 }
 
 func (*vmResource) Schema(_ context.Context, _ resource.SchemaRequest, out *resource.SchemaResponse) {
-	option := func(description string) schema.Attribute {
-		return schema.StringAttribute{Optional: true, Description: description}
-	}
 	out.Schema = schema.Schema{Attributes: map[string]schema.Attribute{
-		"name": schema.StringAttribute{
-			Required: true, Description: "A new name replaces the VM and its disks.",
-			PlanModifiers: []planmodifier.String{stringplanmodifier.RequiresReplace()},
-		},
-		"spec": schema.StringAttribute{
-			Required: true, Description: "The VM spec as JSON, without the name.",
+		"name": replacing(requiredText("A new name replaces the VM and its disks.")),
+		"spec": requiredText("The VM spec as JSON, without the name."),
+		"created_at_ms": schema.Int64Attribute{
+			Computed: true, Description: "Tells the VM from others that had or will have its name.",
+			PlanModifiers: []planmodifier.Int64{int64planmodifier.UseStateForUnknown()},
 		},
 		"host": schema.StringAttribute{
 			Optional: true, Computed: true, Description: "A change migrates the VM.",
 			PlanModifiers: []planmodifier.String{stringplanmodifier.UseStateForUnknown()},
 		},
-		"downtime_budget": option("For migrations, such as 300ms."),
-		"bandwidth":       option("For migrations, such as 1Gbit."),
-		"post_copy":       option("For migrations: never or when-needed."),
-		"grace":           option("The guest's time to shut down before an edit or deletion."),
+		"downtime_budget": optionalText("For migrations, such as 300ms."),
+		"bandwidth":       optionalText("For migrations, such as 1Gbit."),
+		"post_copy":       optionalText("For migrations: never or when-needed."),
+		"grace":           optionalText("The guest's time to shut down before an edit or deletion."),
 		"allow_restart": schema.BoolAttribute{
 			Optional: true, Description: "Lets a change of spec restart the VM.",
 		},
@@ -74,7 +58,7 @@ func (*vmResource) Schema(_ context.Context, _ resource.SchemaRequest, out *reso
 }
 
 func (r *vmResource) Configure(_ context.Context, in resource.ConfigureRequest, _ *resource.ConfigureResponse) {
-	r.api, _ = in.ProviderData.(*novacron.ClientWithResponses)
+	r.api, _ = in.ProviderData.(api)
 }
 
 func (*vmResource) ValidateConfig(
@@ -95,21 +79,15 @@ func (r *vmResource) Create(ctx context.Context, in resource.CreateRequest, out 
 		return
 	}
 	// A failed look-up must not lose or taint the new VM; the next refresh finds its host.
+	plan.CreatedAtMs = types.Int64Null()
+	var host *string
+	if live, err := r.own(ctx, plan); err == nil {
+		host, plan.CreatedAtMs = live.Host, creationOf(live)
+	}
 	if plan.Host.IsUnknown() {
-		plan.Host, _ = r.hostOf(ctx, plan)
+		plan.Host = types.StringPointerValue(host)
 	}
 	out.Diagnostics.Append(out.State.Set(ctx, plan)...)
-}
-
-func (r *vmResource) Read(ctx context.Context, in resource.ReadRequest, out *resource.ReadResponse) {
-	var state vm
-	out.Diagnostics.Append(in.State.Get(ctx, &state)...)
-	host, err := r.hostOf(ctx, state)
-	if isUnknownVM(err) {
-		out.State.RemoveResource(ctx)
-	} else if !failed(&out.Diagnostics, "Cannot read "+state.Name.ValueString(), err) {
-		out.Diagnostics.Append(out.State.SetAttribute(ctx, path.Root("host"), host)...)
-	}
 }
 
 func (r *vmResource) Update(ctx context.Context, in resource.UpdateRequest, out *resource.UpdateResponse) {
@@ -117,6 +95,10 @@ func (r *vmResource) Update(ctx context.Context, in resource.UpdateRequest, out 
 	out.Diagnostics.Append(in.State.Get(ctx, &state)...)
 	out.Diagnostics.Append(in.Plan.Get(ctx, &plan)...)
 	name := plan.Name.ValueString()
+	if _, err := r.own(ctx, state); failed(&out.Diagnostics, "Cannot change "+name, err) {
+		return
+	}
+	plan.CreatedAtMs = state.CreatedAtMs
 	if plan.Host.IsUnknown() {
 		plan.Host = state.Host
 	}
@@ -126,16 +108,18 @@ func (r *vmResource) Update(ctx context.Context, in resource.UpdateRequest, out 
 		}
 		out.Diagnostics.Append(out.State.SetAttribute(ctx, path.Root("host"), plan.Host)...)
 	}
-	// An imported VM has no recorded spec, and adopts the configured one.
+	// An imported VM has no recorded spec, and adopts the configured one. The next plan shows
+	// the differences, which this one could not.
 	if state.Spec.IsNull() || !failed(&out.Diagnostics, "Cannot edit "+name, r.edit(ctx, state, plan)) {
 		out.Diagnostics.Append(out.State.Set(ctx, plan)...)
+		out.Diagnostics.Append(out.Private.SetKey(ctx, appliedKey, []byte(plan.Spec.ValueString()))...)
 	}
 }
 
 func (r *vmResource) Delete(ctx context.Context, in resource.DeleteRequest, out *resource.DeleteResponse) {
 	var state vm
 	out.Diagnostics.Append(in.State.Get(ctx, &state)...)
-	if err := r.delete(ctx, state); !isUnknownVM(err) {
+	if err := r.delete(ctx, state); !hasCode(err, "vm/unknown") {
 		failed(&out.Diagnostics, "Cannot delete "+state.Name.ValueString(), err)
 	}
 }
@@ -144,24 +128,6 @@ func (*vmResource) ImportState(
 	ctx context.Context, in resource.ImportStateRequest, out *resource.ImportStateResponse,
 ) {
 	resource.ImportStatePassthroughID(ctx, path.Root("name"), in, out)
-}
-
-func (r *vmResource) hostOf(ctx context.Context, v vm) (types.String, error) {
-	found, err := r.api.GetVmWithResponse(ctx, v.Name.ValueString())
-	if err != nil {
-		return types.StringNull(), err
-	}
-	return types.StringPointerValue(found.JSON200.Host), nil
-}
-
-// wait takes the result of a call that starts an operation.
-func (r *vmResource) wait(
-	ctx context.Context, started interface{ GetJSON202() *novacron.Operation }, err error,
-) error {
-	if err == nil {
-		_, err = r.api.Wait(ctx, started.GetJSON202(), nil)
-	}
-	return err
 }
 
 // create sends the spec as it was written, so that sizes may have units.
@@ -175,13 +141,8 @@ func (r *vmResource) create(ctx context.Context, plan vm) error {
 	if host := plan.Host.ValueString(); host != "" {
 		request["host"] = host
 	}
-	body, err := json.Marshal(request)
-	if err != nil {
-		return err
-	}
-	started, err := r.api.CreateVmWithBodyWithResponse(
-		ctx, nil, "application/json", bytes.NewReader(body))
-	return r.wait(ctx, started, err)
+	started, err := r.api.CreateVmWithBodyWithResponse(ctx, nil, jsonType, body(request))
+	return r.api.wait(ctx, started, err)
 }
 
 func (r *vmResource) migrate(ctx context.Context, plan vm) error {
@@ -192,11 +153,19 @@ func (r *vmResource) migrate(ctx context.Context, plan vm) error {
 			Bandwidth:      plan.Bandwidth.ValueStringPointer(),
 			PostCopy:       (*novacron.MigrateVmRequestPostCopy)(plan.PostCopy.ValueStringPointer()),
 		})
-	return r.wait(ctx, started, err)
+	return r.api.wait(ctx, started, err)
 }
 
+// The API's advice names flags of the command line.
+var flagHints = strings.NewReplacer("add --restart", "set allow_restart = true",
+	"confirm with --discard-disks", "first remove it with `novacron vm edit` and --discard-disks")
+
+// edit never confirms the removal of a disk, so the API refuses an edit that would lose data.
 func (r *vmResource) edit(ctx context.Context, state, plan vm) error {
-	changes, err := specChanges(state.Spec.ValueString(), plan.Spec.ValueString())
+	changes, labels, err := specChanges(state.Spec.ValueString(), plan.Spec.ValueString())
+	if err == nil && len(labels) > 0 {
+		_, err = r.api.LabelVmWithBodyWithResponse(ctx, plan.Name.ValueString(), jsonType, body(labels))
+	}
 	if err != nil || len(changes) == 0 {
 		return err
 	}
@@ -206,16 +175,22 @@ func (r *vmResource) edit(ctx context.Context, state, plan vm) error {
 			Restart: plan.AllowRestart.ValueBoolPointer(),
 			Grace:   plan.Grace.ValueStringPointer(),
 		})
-	return r.wait(ctx, started, err)
+	if err = r.api.wait(ctx, started, err); err != nil {
+		return errors.New(flagHints.Replace(err.Error()))
+	}
+	return nil
 }
 
 func (r *vmResource) delete(ctx context.Context, state vm) error {
+	if _, err := r.own(ctx, state); err != nil {
+		return err
+	}
 	name := state.Name.ValueString()
 	stopping, err := r.api.StopVmWithResponse(
 		ctx, name, nil, novacron.StopVmRequest{Grace: state.Grace.ValueStringPointer()})
-	if err := r.wait(ctx, stopping, err); err != nil {
+	if err := r.api.wait(ctx, stopping, err); err != nil {
 		return err
 	}
 	deleting, err := r.api.DeleteVmWithResponse(ctx, name, nil)
-	return r.wait(ctx, deleting, err)
+	return r.api.wait(ctx, deleting, err)
 }

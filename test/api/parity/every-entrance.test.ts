@@ -104,7 +104,7 @@ async function expectParity(id: string, definition: Definition, given: Input): P
     }
   }
   const argv = commandLine(id, definition, input);
-  expect(argv === null, 'only `status` shows this list').toBe(id === 'listProtections');
+  expect(argv === null, '`status` and `diff` show these').toBe(['listProtections', 'compareSpec'].includes(id));
   if (argv === null) return code;
   const ofCli = await observe(id, definition, async (ran) => {
     let text = '';

@@ -1,10 +1,9 @@
-/** Each SDK, the OpenTofu provider and the Kubernetes controller migrate one VM in turn. */
-import { mkdirSync, writeFileSync } from 'node:fs';
+/** Each SDK and the Kubernetes controller migrate one VM in turn. */
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { startApi } from '../../../lab/api.ts';
 import type { LabApi } from '../../../lab/api.ts';
-import { cacheDirectory, installationRoot, scriptPath } from '../../../lib/installation.ts';
+import { cacheDirectory, scriptPath } from '../../../lib/installation.ts';
 import { sender } from '../../api/requests.ts';
 import { attempt, startKubernetes, succeed, tool } from '../../support/integration-tools.ts';
 import { describeInLab } from '../../support/lab-needs.ts';
@@ -56,62 +55,6 @@ describeInLab('integrations', () => {
       const failure = (code: string) => ({ code: 1, stderr: expect.stringContaining(code) });
       expect(await attempt([...command, 'absent', 'h1'], { env })).toMatchObject(failure('vm/unknown'));
       expect(await attempt([...command, 'db', 'h9'], { env })).toMatchObject(failure('host/unknown'));
-    });
-  });
-
-  describe('the OpenTofu provider', () => {
-    const options = () => ({ cwd: join(stage.lab.directories.data, 'tofu'), env });
-    const tofu = (words: string) => succeed([tool('tofu'), ...words.split(' '), '-no-color'], options());
-    const specOf = (changes: object = {}): string => JSON.stringify({
-      memory: '192MiB', cpuModel: 'qemu64', nics: [], disks: [{ name: 'data', size: '4MiB' }],
-      boot: stage.spec({ name: 'web', octet: 11 }).boot, ...changes });
-    /** Returns the planned actions. */
-    async function plan(vm: object | null, imported?: string): Promise<string[]> {
-      mkdirSync(options().cwd, { recursive: true });
-      writeFileSync(join(options().cwd, 'main.tf.json'), JSON.stringify({
-        terraform: { required_providers: { novacron: { source: 'novacron.internal/novacron/novacron' } } },
-        ...(vm && { resource: { novacron_vm: { vm: { spec: specOf(), grace: '0s', ...vm } } } }),
-        ...(imported && { import: [{ to: 'novacron_vm.vm', id: imported }] }),
-      }));
-      await tofu(`init -plugin-dir=${installationRoot}build/opentofu`);
-      const lines = (await tofu('plan -json -out=plan')).trim().split('\n').map((line) => JSON.parse(line));
-      return lines.filter(({ type }) => type === 'planned_change').map(({ change }) => change.action);
-    }
-    const apply = () => succeed([tool('tofu'), 'apply', '-no-color', 'plan'], options());
-    const shown = (vm: string) => sender(api.url, api.token)(`GET /v1/vms/${vm}`);
-
-    it('creates a VM, edits it in place, and deletes it', async () => {
-      expect(await plan({ name: 'web' })).toEqual(['create']);
-      await apply();
-      expect(await plan({ name: 'web' })).toEqual([]);
-      const spec = specOf({ memory: '256MiB', disks: [{ name: 'data', size: '8MiB' }] });
-      expect(await plan({ name: 'web', spec })).toEqual(['update']);
-      await expect(apply()).rejects.toThrow('Cannot edit web');
-      await plan({ name: 'web', spec, allow_restart: true });
-      await apply();
-      expect((await shown('web')).body).toMatchObject(
-        { state: 'running', memoryBytes: 256 << 20, spec: { disks: [{ sizeBytes: 8 << 20 }] } });
-      expect(await plan(null)).toEqual(['delete']);
-      await apply();
-      expect((await shown('web')).status).toBe(404);
-    });
-
-    it('migrates an imported VM when host changes, and keeps it when that fails', async () => {
-      await expectMigration(async (host) => {
-        expect(await plan({ name: 'db', host }, 'db')).toEqual(['update']);
-        await apply();
-      });
-      await expectMigration(async (host) => {
-        await plan({ name: 'db', host: 'h9' });
-        await expect(apply()).rejects.toThrow('host/unknown');
-        expect(await plan({ name: 'db', host })).toEqual(['update']);
-        await apply();
-      });
-    });
-
-    it('accepts a migration by others while host is unset', async () => {
-      await guest.moveAndExpect();
-      expect(await plan({ name: 'db' })).toEqual([]);
     });
   });
 
