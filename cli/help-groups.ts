@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 
 const groups = {
-  'Set up:': 'init join join-token services upgrade doctor demo completion',
+  'Set up:': 'init join join-token services upgrade doctor demo completion schema',
   'Run VMs:': 'vm image template catalogue pool function schedule',
   'Move VMs:': 'migrate migration evacuation place rebalance cloud',
   'Keep the cluster in files:': 'export diff apply drift',

@@ -248,7 +248,7 @@ export async function runCommandLine(
   { argv, world: given }: { readonly argv: readonly string[]; readonly world: World },
 ): Promise<number> {
   const json = argv.includes('--json');
-  const world = withWorkingHints(given, json || argv[0] === 'completion');
+  const world = withWorkingHints(given, json || /^(completion|schema)$/.test(argv[0] ?? ''));
   const run: Run = { result: null, command: '', childCode: null };
   const backend = world.openBackend(placesOf(world, configFlag(argv)));
   const program = buildTree({ world, run, backend });

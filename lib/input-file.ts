@@ -203,10 +203,11 @@ export function absolutePath(path: string, folder: string): string {
 /** Keys that hold paths are recognised by their names. */
 const pathKey = new RegExp('(Path|Dir|Directory|Directories|Socket)$'
   + '|^(directory|socket|uefiCode|uefiVars|image|sourceImage|kernel|initrd)$');
+export const isPathKey = (key: string): boolean => pathKey.test(key);
 
 /** Makes the paths in a file's content absolute, and drops `$schema` and `description`. */
 export function withAbsolutePaths(value: unknown, folder: string, key = ''): unknown {
-  if (typeof value === 'string') return pathKey.test(key) ? absolutePath(value, folder) : value;
+  if (typeof value === 'string') return isPathKey(key) ? absolutePath(value, folder) : value;
   if (Array.isArray(value)) return value.map((item) => withAbsolutePaths(item, folder, key));
   if (typeof value !== 'object' || value === null) return value;
   return Object.fromEntries(Object.entries(value)

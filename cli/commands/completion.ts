@@ -1,10 +1,11 @@
-/** `novacron completion` and the hidden `names` behind it. */
+/** `novacron completion` and the hidden `names` behind it, and `schema` for editors. */
 import { Argument, type Command } from 'commander';
 import { listMigrations } from '../../client/operations/migrations.ts';
 import { completionScript, shells, type Shell } from '../completion.ts';
 import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
 import { unaudited } from '../offer.ts';
+import { addSchemaCommand } from './editors/schema.ts';
 
 /** More completions than this are no help. */
 const nameCountMax = 200;
@@ -22,6 +23,7 @@ async function namesOf(context: Context, kind: string): Promise<string[]> {
 }
 
 export function addCompletionCommands(program: Command, context: Context): void {
+  addSchemaCommand(program, context);
   context.act(
     unaudited(program.command('completion')).description(
       'print a shell completion script: source <(novacron completion bash)')

@@ -21,7 +21,7 @@ const clusterAccess = z.strictObject({
 });
 type ClusterAccess = z.infer<typeof clusterAccess>;
 
-const clustersFile = z.strictObject({
+export const clustersFile = z.strictObject({
   clusters: z.array(clusterAccess).min(1).max(clusterCountMax).refine(
     (all) => new Set(all.map(({ name }) => name)).size === all.length, 'each name only once'),
 });

@@ -1,6 +1,7 @@
 /** The optional hardware of a new VM as users write it, and the combinations that cannot work. */
 import { z } from 'zod';
-import { countField, fromText, optional, textField } from '../input/fields.ts';
+import { countField, fromNumeral, fromText, optional, textField } from '../input/fields.ts';
+import { accepting, ratePattern } from '../input/written-forms.ts';
 import { limits } from '../limits.ts';
 import { parseRate } from '../units.ts';
 import {
@@ -19,16 +20,18 @@ const choice = <const Other extends string>(usual: string, others: readonly Othe
 const cpuCount = countField(1, limits.vcpuCountMax, 2).default(1);
 
 const cpuFlag = z.string('a CPU flag after + or -, e.g. "+md-clear"')
-  .overwrite((text) => text.toLowerCase().replaceAll('_', '-')).regex(cpuFlagPattern);
+  .overwrite(accepting({ text: /^[+-][\w.-]+$/ },
+    (text: string) => text.toLowerCase().replaceAll('_', '-'))).regex(cpuFlagPattern);
 
 export const uuidField = z.string('a UUID, e.g. 0b7e3c1a-52f4-4d0e-9a47-6f1d2c8e5b30')
-  .overwrite((text) => text.toLowerCase()).regex(uuidPattern);
+  .overwrite(accepting({ text: /^[0-9a-fA-F-]{36}$/ }, (text: string) => text.toLowerCase()))
+  .regex(uuidPattern);
 
 export const machineHardwareRequest = {
   uuid: optional(uuidField),
   cpuTopology: optional(z.strictObject({ sockets: cpuCount, cores: cpuCount, threads: cpuCount })),
   cpuFlags: optional(z.array(cpuFlag).max(256)),
-  cpuLimit: optional(z.preprocess(fromText((text) => (/^[\d.]+$/.test(text) ? Number(text) : text)),
+  cpuLimit: optional(z.preprocess(fromNumeral(/^[\d.]+$/),
     z.number('a number of CPUs from 0.05, in hundredths, e.g. 1.5')
       .min(0.05).max(2 * limits.vcpuCountMax).multipleOf(0.01))),
   cpuWeight: optional(countField(1, 10_000, 200)),
@@ -44,12 +47,13 @@ export const machineHardwareRequest = {
   smbios: optional(z.strictObject(smbiosFields)),
 };
 
-const rate = (min: number) => optional(z.preprocess(fromText(parseRate),
+const rate = (min: number) => optional(z.preprocess(fromText(parseRate, ratePattern),
   z.int(`a rate of at least ${min} B/s, e.g. "100MB/s" or "1Gbit"`).min(min).max(1e15)));
 
 export const macAddressField = z
   .string('a unicast MAC address (even first byte), e.g. 52:54:00:12:34:56')
-  .overwrite((text) => text.toLowerCase().replaceAll('-', ':'))
+  .overwrite(accepting({ text: /^[0-9a-fA-F][02468aceACE]([:-][0-9a-fA-F]{2}){5}$/ },
+    (text: string) => text.toLowerCase().replaceAll('-', ':')))
   .regex(/^[0-9a-f][02468ace](:[0-9a-f]{2}){5}$/).refine((text) => /[^0:]/.test(text));
 
 export const diskHardwareRequest = {

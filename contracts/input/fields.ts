@@ -5,24 +5,35 @@
 import { z } from 'zod';
 import { limits } from '../limits.ts';
 import { formatBytes, parseBytes, parseDurationMs } from '../units.ts';
+import { accepting, durationPattern, sizePattern } from './written-forms.ts';
 
-/** Converts text with `parse`. Text that does not parse is left for the schema to refuse. */
-export const fromText = (parse: (text: string) => unknown) => (value: unknown): unknown => {
-  try {
-    return typeof value === 'string' ? parse(value) : value;
-  } catch {
-    return value;
-  }
-};
+/**
+ * Converts text with `parse`. Text that does not parse is left for the schema to refuse. Without
+ * `text`, a published JSON Schema accepts any text here.
+ */
+export const fromText = (parse: (text: string) => unknown, text?: RegExp) =>
+  accepting({ text }, (value: unknown): unknown => {
+    try {
+      return typeof value === 'string' ? parse(value) : value;
+    } catch {
+      return value;
+    }
+  });
+
+/** Converts text of this pattern to a number. */
+export const fromNumeral = (pattern: RegExp) =>
+  fromText((text) => (pattern.test(text) ? Number(text) : text), pattern);
+
+const withoutNull = accepting({}, (value: unknown) => value ?? undefined);
 
 /** Null, and an empty value in YAML, mean the same as leaving the key out. */
 export const optional = <S extends z.ZodType>(schema: S) =>
-  z.preprocess((value) => value ?? undefined, schema.optional()).optional();
+  z.preprocess(withoutNull, schema.optional()).optional();
 
 export const textField = (pattern: RegExp, expected: string) => z.string(expected).regex(pattern);
 
 /** Templates often put numbers in quotes. */
-const fromDigits = fromText((text) => (/^(0|[1-9]\d*)$/.test(text) ? Number(text) : text));
+const fromDigits = fromNumeral(/^(0|[1-9]\d*)$/);
 
 export const countField = (min: number, max: number, example: number) => z.preprocess(
   fromDigits, z.int(`a whole number from ${min} to ${max}, e.g. ${example}`).min(min).max(max));
@@ -41,12 +52,13 @@ export function sizeField(
     const size = parseBytes(text);
     return size < min ? size : Math.ceil(size / textStep) * textStep;
   };
-  return z.preprocess(fromText(parse), z.int(expected).min(min, { abort: true }).max(max));
+  return z.preprocess(fromText(parse, sizePattern),
+    z.int(expected).min(min, { abort: true }).max(max));
 }
 
 /** A number of milliseconds, or text such as "12s". */
 export const durationField = (min: number, max: number, example: string) => z.preprocess(
-  fromText((text) => parseDurationMs(text, 'ms')),
+  fromText((text) => parseDurationMs(text, 'ms'), durationPattern),
   z.int(`a time from ${min} to ${max} ms, e.g. "${example}"`).min(min).max(max));
 
 export const pathField = z.string('a path, e.g. /etc/novacron/ca.pem')
@@ -81,7 +93,7 @@ export function parseEndpoint(text: string): Endpoint | null {
 
 /** An object with `address`, `port` and the keys of `shape`, or the text "address:port". */
 export const endpointWith = <Shape extends z.ZodRawShape>(shape: Shape) => z.preprocess(
-  fromText((text) => parseEndpoint(text) ?? text),
+  fromText((text) => parseEndpoint(text) ?? text, /^\S+:\d{1,5}$/),
   z.strictObject({
     /** IP address or DNS name. The whole object may be written as the text "address:port". */
     address: addressOrNameField,

@@ -18,6 +18,7 @@ import {
   countField, isIpAddress, nameField, optional, segmentField, sizeField, textField,
 } from './fields.ts';
 import { addProblem, checkInput } from './problems.ts';
+import { accepting } from './written-forms.ts';
 
 type Context = z.core.$RefinementCtx;
 type ImageField = z.ZodType<string, string>;
@@ -30,8 +31,10 @@ export const imagePath = z.string(
 
 export const isImagePath = (path: string): boolean => imagePath.safeParse(path).success;
 
+const ipPattern = /^[0-9a-fA-F:.]{2,39}$/;
 export const ipAddress = z.string('an IP address without a prefix length, e.g. 198.18.1.1')
-  .refine((text) => isIpAddress(text) && /^[0-9a-fA-F:.]{2,39}$/.test(text));
+  .refine(accepting({ text: ipPattern },
+    (text: string) => isIpAddress(text) && ipPattern.test(text)));
 
 /** Sizes with a unit are rounded up to whole MiB, so that "2GB" works. */
 const memorySize = sizeField({ min: limits.memoryBytesMin, max: limits.memoryBytesMax,
@@ -90,8 +93,9 @@ const disk = diskWith(imagePath);
 const notOfHosts = /^(0|127|22[4-9]|2[3-5]\d)\.|^(::1?\/|ff[0-9a-f]{2}:)/i;
 export const guestAddress = z.string('a host address with its prefix length, '
   + 'e.g. 198.18.1.77/24 or 2001:db8::77/64, or "dhcp"')
-  .refine((text) => text === 'dhcp' || (!notOfHosts.test(text) && !text.endsWith('/0')
-    && (z.cidrv4().safeParse(text).success || z.cidrv6().safeParse(text).success)))
+  .refine(accepting({ text: /^(dhcp|[0-9a-fA-F:.]+\/\d+)$/ },
+    (text: string) => text === 'dhcp' || (!notOfHosts.test(text) && !text.endsWith('/0')
+      && (z.cidrv4().safeParse(text).success || z.cidrv6().safeParse(text).success))))
   .transform((text) => (text === 'dhcp' ? undefined : text.toLowerCase()));
 
 const nic = z.strictObject({
@@ -126,9 +130,10 @@ export const diskBoot = z.strictObject({
   cloudInitNetwork: z.boolean().optional(),
   ...bootHardwareRequest,
 });
-const bootWith = (image: ImageField) => z.preprocess((value = {}) => (typeof value === 'object'
-  && value !== null ? { kind: 'kernel' in value ? 'kernel' : 'disk', ...value } : value),
-z.discriminatedUnion('kind', [
+const withBootKind = accepting({ impliedKey: 'kind' }, (value: unknown = {}) =>
+  (typeof value === 'object' && value !== null
+    ? { kind: 'kernel' in value ? 'kernel' : 'disk', ...value } : value));
+const bootWith = (image: ImageField) => z.preprocess(withBootKind, z.discriminatedUnion('kind', [
   kernelBoot.extend({ kernel: image, initrd: image.nullable().default(null) }), diskBoot,
 ]));
 

@@ -1,6 +1,7 @@
 /** Parsers for the input of the protection workflows; see ../workflow-input.ts. */
 import { z } from 'zod';
 import { fromText, nameField } from '../input/fields.ts';
+import { durationPattern } from '../input/written-forms.ts';
 import { limits } from '../limits.ts';
 import { parseDurationMs } from '../units.ts';
 import { parser } from '../workflow-input.ts';
@@ -11,9 +12,11 @@ import type {
 } from './protection.ts';
 
 const vm = nameField(40, 'db');
+const fromNone = fromText((text) => (text === 'none' ? null : text), /^none$/);
 const orNone = <Schema extends z.ZodType>(schema: Schema) =>
-  z.preprocess((value) => (value === 'none' ? null : value), schema.nullable()).optional();
-const interval = orNone(z.preprocess(fromText((text) => parseDurationMs(text, 's')),
+  z.preprocess(fromNone, schema.nullable()).optional();
+const interval = orNone(z.preprocess(
+  fromText((text) => parseDurationMs(text, 's'), durationPattern),
   z.int('a time from 1s to 30 days, e.g. "5s", or "none"')
     .min(protectionLimits.rpoMsMin).max(protectionLimits.intervalMsMax)));
 const disks = z.array(nameField(40, 'swap')).max(limits.diskCountMax)

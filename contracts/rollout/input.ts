@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import { functionName } from '../functions/function.ts';
 import { isHostName, type HostName } from '../identity.ts';
-import { countField, fromText, textField } from '../input/fields.ts';
+import { countField, fromNumeral, fromText, textField } from '../input/fields.ts';
 import { addProblem, checkInput } from '../input/problems.ts';
 import { parseDurationMs } from '../units.ts';
 import { flagNames, type FlagName, type FlagValue } from './flags.ts';
@@ -44,8 +44,8 @@ const list = <Item extends z.ZodType>(item: Item, countMax: number) => z.preproc
 const time = (minMs: number, bareUnit: 'ms' | 's') => z.preprocess(
   fromText((text) => parseDurationMs(text, bareUnit)),
   z.number(`a time from ${minMs} ms to a year, e.g. "90s" or "2h"`).min(minMs).max(365 * dayMs));
-export const decimal = (number: z.ZodNumber) => z.preprocess(
-  fromText((text) => (/^-?[\d.]+(e-?\d+)?$/.test(text) ? Number(text) : text)), number);
+export const decimal = (number: z.ZodNumber) =>
+  z.preprocess(fromNumeral(/^-?[\d.]+(e-?\d+)?$/), number);
 const host = z.custom<HostName>(
   (name) => typeof name === 'string' && isHostName(name), 'a host name, e.g. h2');
 

@@ -56,6 +56,8 @@ export function stageCode(tree: string, { declarations = true } = {}): void {
   bundleCommand(tree);
   declareOptionalPackages(tree);
   copyAssets(tree);
+  run(process.execPath,
+    [join(installationRoot, 'cli/main.ts'), 'schema', '--out', join(tree, 'schemas')]);
   mkdirSync(join(tree, 'bin'), { recursive: true });
   for (const [name, script] of Object.entries(commands)) {
     writeFileSync(join(tree, 'bin', name), launcher(script));

@@ -8,6 +8,7 @@ import { serveStatic } from '@hono/node-server/serve-static';
 import { Hono, type Context } from 'hono';
 import { secureHeaders } from 'hono/secure-headers';
 import { failureOfError } from '../../client/failure-of-error.ts';
+import { publishedSchema, schemaNames } from '../../client/schemas/published.ts';
 import type { Principal } from '../../contracts/api/access.ts';
 import { isOwned } from '../../contracts/api/operation.ts';
 import { idempotencyKey } from '../../contracts/api/requests.ts';
@@ -121,6 +122,10 @@ export function createApp(
   app.get('/openapi.json', (http) => http.json(document ??= openApiDocument(table)));
   let catalog: object | undefined;
   app.get('/catalog.json', (http) => http.json(catalog ??= catalogOf(table)));
+  for (const name of schemaNames) {
+    let schema: object | undefined;
+    app.get(`/schemas/${name}.json`, (http) => http.json(schema ??= publishedSchema(name)));
+  }
   if (existsSync(webRoot)) app.get('*', serveStatic({ root: webRoot }));
   app.notFound(({ req }) => problemResponse(failureReport(
     'api/unknown', `no route ${req.method} ${req.path.slice(0, 200)}; see /openapi.json`)));

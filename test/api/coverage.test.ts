@@ -18,6 +18,7 @@ const leftOut: Readonly<Record<string, string>> = {
   ...Object.fromEntries(Object.keys(childPrograms).map((name) => [name, 'a local program'])),
   'names': 'for the shell',
   'completion': 'for the shell',
+  'schema': 'needs no cluster; the server has them under /schemas',
   'join-token': 'needs the authority\'s key',
   'cert': 'works on local keys',
   'cloud add': 'writes a local file',

@@ -24,6 +24,11 @@ it('describes its operations, with every reference resolved', async () => {
   }
 });
 
+it('serves the JSON Schemas of files without a token', async () => {
+  expect((await api.anonymous('GET /schemas/vm.json')).body.properties.memory.type).toEqual(['integer', 'string']);
+  expect((await api.anonymous('GET /schemas/other.json')).status).toBe(404);
+});
+
 it('pages a list', async () => {
   const first = (await api.admin('GET /v1/vms?limit=2')).body;
   expect(first.items).toMatchObject([{ vm: 'a' }, { vm: 'b' }]);

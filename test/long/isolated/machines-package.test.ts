@@ -53,6 +53,7 @@ describeWith('the Debian package', [...missingForLab(), ...missingPrograms('lint
     }
     expect(await linesOf(`. /usr/share/bash-completion/completions/novacron.bash
       COMP_WORDS=(novacron migr); COMP_CWORD=1; _novacron; printf '%s\\n' "\${COMPREPLY[@]}"
+      novacron schema apply | cmp - /opt/novacron/schemas/apply.json
       test -s /usr/share/zsh/vendor-completions/_novacron -a -s /usr/share/fish/vendor_completions.d/novacron.fish`))
       .toEqual(['migrate', 'migration']);
   });
