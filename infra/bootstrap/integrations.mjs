@@ -56,6 +56,18 @@ const typeScriptStep = {
   },
 };
 
+const extensionStep = {
+  name: 'VS Code extension', after: [typeScriptStep.name],
+  inputs: { paths: [documentPath, 'contracts', 'client', 'sdk/typescript/src', 'sdk/vscode/src',
+    'sdk/vscode/build.mjs', 'sdk/vscode/package.json', 'sdk/vscode/package-lock.json'] },
+  outputs: ['build/novacron.vsix', 'sdk/vscode/node_modules'],
+  run: async (context) => {
+    await installLocked({ ...context, root: join(root, 'sdk/vscode') });
+    await runProgram('node', ['build.mjs'], inFolder('sdk/vscode', context));
+    return 'in build/novacron.vsix';
+  },
+};
+
 const pythonGenerator = 'openapi-python-client';
 const pythonStep = {
   name: 'Python SDK', after: [documentStep.name, pythonGenerator],
@@ -120,6 +132,10 @@ export const parts = {
   typescript: {
     steps: [documentStep, typeScriptStep], checks: [['sdk/typescript', 'tsc', '-p', 'examples']],
   },
+  vscode: {
+    steps: [documentStep, typeScriptStep, extensionStep],
+    checks: [['sdk/vscode', 'tsc', '-p', 'src']],
+  },
   python: {
     steps: [documentStep, toolStep(pythonGenerator, [`${pythonGenerator}==0.29.1`], fromPypi),
       pythonStep],
@@ -170,14 +186,14 @@ const examplesStep = {
   },
 };
 
-/** All parts and the programs that they are tested against, unless `filters` select other tests. */
-export const integrationTestSteps = (filters) => {
-  if (!selectsIsolatedTest(filters, ['integrations', 'deployment'])) {
-    return selectsIsolatedTest(filters, ['released-programs']) ? stepsOfParts(['python']) : [];
-  }
-  return [
-    ...stepsOfParts(Object.keys(parts)), examplesStep,
-    toolStep('tofu', ['opentofu=1.11.5', 'kubernetes-server=1.34.3', 'kubernetes-client=1.34.3',
-      'etcd=3.4.16', 'crane=0.21.6'], fromCondaForge),
-  ];
-};
+const tofuStep = toolStep('tofu', ['opentofu=1.11.5', 'kubernetes-server=1.34.3',
+  'kubernetes-client=1.34.3', 'etcd=3.4.16', 'crane=0.21.6'], fromCondaForge);
+
+/** The parts and programs of the tests that `filters` select. */
+export const integrationTestSteps = (filters) => [...new Set([
+  [['integrations', 'deployment'], [...stepsOfParts(Object.keys(parts)), examplesStep, tofuStep]],
+  [['opentofu'], [...parts.opentofu.steps, tofuStep]],
+  [['editor'], [...parts.vscode.steps,
+    toolStep('code-server', ['code-server=4.114.0'], fromCondaForge)]],
+  [['released-programs'], parts.python.steps],
+].flatMap(([tests, steps]) => (selectsIsolatedTest(filters, tests) ? steps : [])))];

@@ -5,6 +5,7 @@ import { expect, it } from 'vitest';
 import { installationRoot, version } from '../../lib/installation.ts';
 
 it.each([
+  ['sdk/vscode/package.json', `"version": "${version}"`],
   ['sdk/typescript/package.json', `"version": "${version}"`],
   ['sdk/python/pyproject.toml', `\nversion = "${version}"`],
   ['sdk/rust/Cargo.toml', `\nversion = "${version}"`],

@@ -32,7 +32,10 @@ export class NovaCronError extends Error {
   }
 }
 
-async function send(request: Request): Promise<Response> {
+/** Sends one request. Node's `fetch` cannot be given a certificate authority; another can. */
+export type Transport = (request: Request, init: RequestInit) => Promise<Response>;
+
+async function send(request: Request, fetch: Transport): Promise<Response> {
   const unreachable = (status: number, cause: string): NovaCronError =>
     new NovaCronError({ code: 'api/unreachable', detail: `${request.url}: ${cause}`, status });
   // The limit ends with the headers, because an event stream stays open.
@@ -50,8 +53,12 @@ async function send(request: Request): Promise<Response> {
 }
 
 /** Returns a client whose calls throw a NovaCronError unless they succeed. */
-export const connect = (url: string, token: string): NovaCron => createClient<paths>(
-  { baseUrl: url, headers: { authorization: `Bearer ${token}` }, fetch: send });
+export const connect = (
+  url: string, token: string, options: { fetch?: Transport } = {},
+): NovaCron => createClient<paths>({
+  baseUrl: url, headers: { authorization: `Bearer ${token}` },
+  fetch: (request) => send(request, options.fetch ?? fetch),
+});
 
 /**
  * Waits until an operation has succeeded, and throws a NovaCronError if it ends otherwise. It
