@@ -7,6 +7,7 @@ import { vmRequest } from '../../contracts/input/vm-request.ts';
 import { recoveryPlan } from '../../contracts/recovery/plan.ts';
 import { isPathKey } from '../../lib/input-file.ts';
 import { kinds } from '../apply/kinds/index.ts';
+import { catalogueFile } from '../catalogue/entry.ts';
 import { clustersFile } from '../diagnosis/clusters.ts';
 import { operatorConfig } from '../operator-config.ts';
 import { jsonSchemaOf, variantsBy, withOptional, type JsonSchema } from './json-schema.ts';
@@ -44,6 +45,7 @@ const published = {
   'vm': ['VM spec or template', () => withOptional('name', ofFile(vmRequest))],
   'recovery-plan': ['recovery plan', () => ofFile(recoveryPlan)],
   'experiment': ['experiment', () => ofFile(experimentFile)],
+  'catalogue': ['catalogue of templates', () => jsonSchemaOf(catalogueFile)],
   'cloud': ['cloud settings', () => ofFile(cloudConfig)],
   'cloud-prices': ['cloud prices', () => ofFile(priceTable)],
   'clusters': ['list of clusters', () => ofFile(clustersFile)],

@@ -7,6 +7,8 @@ import { describe, expect, it } from 'vitest';
 import { parseAllDocuments } from 'yaml';
 import type { z } from 'zod';
 import { readDocument } from '../../client/apply/documents.ts';
+import { kinds } from '../../client/apply/kinds/index.ts';
+import { catalogueFile } from '../../client/catalogue/entry.ts';
 import { clustersFile } from '../../client/diagnosis/clusters.ts';
 import { operatorConfig } from '../../client/operator-config.ts';
 import { schemaNames, schemaText, type SchemaName } from '../../client/schemas/published.ts';
@@ -29,6 +31,7 @@ const asFile = (schema: z.ZodType, given = {}) => (value: object): boolean =>
 const product: Record<SchemaName, (value: object) => boolean> = {
   'apply': (value) => 'kind' in readDocument(value, { file: 'a.yaml', line: 1 }),
   'vm': asFile(vmRequest, { name: 'given' }), 'recovery-plan': asFile(recoveryPlan), 'experiment': asFile(experimentFile),
+  'catalogue': (value) => catalogueFile.safeParse(value).success,
   'cloud': asFile(cloudConfig), 'cloud-prices': asFile(priceTable), 'clusters': asFile(clustersFile), 'cli-config': asFile(operatorConfig),
 };
 
@@ -92,6 +95,10 @@ it('finds the whole files among the examples of the manual', () => {
     expect(marked.length).toBeGreaterThan(0);
     expect(examplesOf(name)).toEqual(expect.arrayContaining(marked.map((one) => expect.objectContaining(one))));
   }
+});
+
+it('has a sample of each kind', () => {
+  expect(samples.apply).toMatchObject(kinds.map(({ kind }) => ({ kind })));
 });
 
 it('takes each document of the manual, also in a list, and an empty one', () => {

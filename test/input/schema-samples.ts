@@ -26,6 +26,7 @@ export const samples: Record<SchemaName, readonly object[]> = {
     { kind: 'Template', name: 'small', memory: '1G', image: 'a.qcow2' },
     { kind: 'Project', name: 'shop', quota: { vmCount: 3, memoryBytes: '64GiB' }, ranges: ['192.0.2.64/26'] },
     { kind: 'VM', name: 'db', memory: '2GiB', disks: [{ sourceImage: '/a' }], state: 'stopped', protection: { to: 'offsite', rpo: '5s' } },
+    { kind: 'Pool', name: 'web', template: 'web', min: 2, max: 9, cpu: '60%', addresses: '192.0.2.11-192.0.2.29/24' },
     { kind: 'Schedule', name: 'move', action: 'migrate', vm: 'db', every: '1d', bandwidth: '1Gbit', lanes: 2 },
     { kind: 'IncidentSettings', name: 'cluster', budget: 3 },
     { kind: 'SiteWatch', name: 'shop', probe: '192.0.2.1:7400', plan: { name: 'shop', repository: 'offsite', vms: [{ name: 'db' }] } },
@@ -39,6 +40,7 @@ export const samples: Record<SchemaName, readonly object[]> = {
       checks: [...checks, { console: 'login:' }] }],
   }],
   'experiment': [{ name: 'loss', targets: { label: 'a=b', count: 1 }, fault: 'kill', duration: '1min', steadyState: { promql: 'up', promqlMax: '1e-3' } }],
+  'catalogue': [{ templates: { small: { url: 'a.qcow2', checksumList: 'SHA256SUMS', memory: '1G', diskSize: '8G', tpm: true } } }],
   'cloud': [
     { description: 'x', provider: 'aws', region: 'eu-west-1', subnet: 's', securityGroups: ['g'], endpoint: 'http://127.0.0.1:1', credentialsFile: '/c' },
     { provider: 'gcp', region: 'europe-west4', project: 'p', zone: 'z', bucket: 'b', subnet: 's' },

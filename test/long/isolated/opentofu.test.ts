@@ -74,7 +74,6 @@ describeInLab('the OpenTofu provider', () => {
   it('undoes manual edits in place, and restarts only if allowed', async () => {
     await edit({ memory: '256M', rng: null });
     await byHand('PATCH /v1/vms/web/labels', { set: { tier: 'db', owner: 'ann' } });
-    console.log((await tofu('plan -no-color -detailed-exitcode')).stdout); // TEMP
     expect(await plan(2)).toMatch(/tier = "db" -> "web".*memory = "256MiB" -> "192M".*\+ rng = true/);
     expect(await apply(1)).toContain('allow_restart');
     resources['vm']!['allow_restart'] = true;
