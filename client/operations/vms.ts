@@ -30,7 +30,8 @@ const result = results.lifecycleOutcome;
 
 const summaryOf = ({ entry: { spec, protection, cloud, libvirt, createdAtMs }, ...vm }: Vm) => ({
   ...vm, project: spec.project, repository: protection?.repository, cloud: cloud?.cloud,
-  labels: spec.labels, createdAtMs, libvirtDomain: libvirt?.domain,
+  // Always set, so that its absence means a server of release 0.2.0.
+  labels: spec.labels, createdAtMs: createdAtMs ?? 0, libvirtDomain: libvirt?.domain,
   addresses: spec.nics.flatMap(({ address }) => address ?? []),
 });
 

@@ -58,8 +58,10 @@ const typeScriptStep = {
 
 const extensionStep = {
   name: 'VS Code extension', after: [typeScriptStep.name],
-  inputs: { paths: [documentPath, 'contracts', 'client', 'sdk/typescript/src', 'sdk/vscode/src',
-    'sdk/vscode/build.mjs', 'sdk/vscode/package.json', 'sdk/vscode/package-lock.json'] },
+  inputs: { paths: [documentPath, 'contracts', 'client', 'lib/input-file.ts',
+    'cli/commands/editors', 'sdk/typescript/src',
+    ...['src', 'build.mjs', 'icon.svg', 'README.md', 'package.json', 'package-lock.json']
+      .map((name) => `sdk/vscode/${name}`)] },
   outputs: ['build/novacron.vsix', 'sdk/vscode/node_modules'],
   run: async (context) => {
     await installLocked({ ...context, root: join(root, 'sdk/vscode') });

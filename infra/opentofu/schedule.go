@@ -24,6 +24,8 @@ type schedule struct {
 	Every     *string `tfsdk:"every"`
 	CatchUp   *string `tfsdk:"catch_up"`
 	Paused    *bool   `tfsdk:"paused"`
+
+	VMCreatedAtMs *int64 `tfsdk:"vm_created_at_ms"`
 }
 
 var cronWithZone = regexp.MustCompile(`^(.*) \((\S+)\)$`)
@@ -32,14 +34,15 @@ func (s schedule) String() string { return "the schedule " + s.Name }
 
 func (schedule) attributes() map[string]schema.Attribute {
 	return map[string]schema.Attribute{
-		"name":      replacing(requiredText("The schedule's name.")),
-		"action":    replacing(requiredText("As in `novacron schedule create`, such as backup or drill.")),
-		"arguments": replacing(optionalText("The action's fields in the API, as JSON.")),
-		"cron":      optionalText("Five cron fields, or a word such as @daily."),
-		"time_zone": optionalText("Of the cron fields. Default: UTC."),
-		"every":     optionalText("An interval instead of cron, such as 6h."),
-		"catch_up":  optionalText("How late a missed firing may start. Default: 1min."),
-		"paused":    schema.BoolAttribute{Optional: true, Description: "Default: false."},
+		"vm_created_at_ms": vmCreation,
+		"name":             replacing(requiredText("The schedule's name.")),
+		"action":           replacing(requiredText("As in `novacron schedule create`, such as backup or drill.")),
+		"arguments":        replacing(optionalText("The action's fields in the API, as JSON.")),
+		"cron":             optionalText("Five cron fields, or a word such as @daily."),
+		"time_zone":        optionalText("Of the cron fields. Default: UTC."),
+		"every":            optionalText("An interval instead of cron, such as 6h."),
+		"catch_up":         optionalText("How late a missed firing may start. Default: 1min."),
+		"paused":           schema.BoolAttribute{Optional: true, Description: "Default: false."},
 	}
 }
 
@@ -53,7 +56,7 @@ func (s schedule) read(ctx context.Context, a api) (*schedule, error) {
 		return nil, errOldServer
 	}
 	live := schedule{
-		Name: s.Name, Action: &stored.Action, Paused: unless(stored.Paused, false),
+		Name: s.Name, VMCreatedAtMs: s.VMCreatedAtMs, Action: &stored.Action, Paused: unless(stored.Paused, false),
 		Arguments: unless(string(encode(stored.Input)), "{}"),
 		CatchUp:   unless(durationText(stored.CatchUpMs), "1min"),
 	}

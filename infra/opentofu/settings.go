@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/terraform-plugin-framework/path"
 	"github.com/hashicorp/terraform-plugin-framework/resource"
 	"github.com/hashicorp/terraform-plugin-framework/resource/schema"
+	"github.com/hashicorp/terraform-plugin-framework/resource/schema/int64planmodifier"
 	"github.com/hashicorp/terraform-plugin-framework/resource/schema/planmodifier"
 	"github.com/hashicorp/terraform-plugin-framework/resource/schema/stringplanmodifier"
 	"github.com/hashicorp/terraform-plugin-framework/types"
@@ -72,6 +73,15 @@ func optionalList(description string) schema.Attribute {
 func replacing(attribute schema.StringAttribute) schema.Attribute {
 	attribute.PlanModifiers = []planmodifier.String{stringplanmodifier.RequiresReplace()}
 	return attribute
+}
+
+// vmCreation replaces a resource together with its VM, but not when it is first set, as after an import.
+var vmCreation = schema.Int64Attribute{
+	Optional: true, Description: "The created_at_ms of its novacron_vm.",
+	PlanModifiers: []planmodifier.Int64{int64planmodifier.RequiresReplaceIf(
+		func(_ context.Context, in planmodifier.Int64Request, out *int64planmodifier.RequiresReplaceIfFuncResponse) {
+			out.RequiresReplace = !in.StateValue.IsNull() && !in.PlanValue.IsNull()
+		}, "Another VM replaces it.", "Another VM replaces it.")},
 }
 
 func (r *settingsResource[T]) Metadata(_ context.Context, _ resource.MetadataRequest, out *resource.MetadataResponse) {

@@ -82,7 +82,7 @@ func (r *vmResource) Create(ctx context.Context, in resource.CreateRequest, out 
 	plan.CreatedAtMs = types.Int64Null()
 	var host *string
 	if live, err := r.own(ctx, plan); err == nil {
-		host, plan.CreatedAtMs = live.Host, creationOf(live)
+		host, plan.CreatedAtMs = live.Host, types.Int64PointerValue(creationOf(live))
 	}
 	if plan.Host.IsUnknown() {
 		plan.Host = types.StringPointerValue(host)

@@ -13,17 +13,21 @@ import (
 	novacron "novacron/sdk"
 )
 
-func creationOf(live *novacron.Vm) types.Int64 {
-	return types.Int64Value(int64(or(live.CreatedAtMs, 0)))
+// creationOf is nil from an API server of release 0.2.0.
+func creationOf(live *novacron.Vm) *int64 {
+	if live.CreatedAtMs == nil {
+		return nil
+	}
+	return new(int64(*live.CreatedAtMs))
 }
 
-// requireSame refuses a VM that was created under the name of the one in the state.
-func (v vm) requireSame(live *novacron.Vm) error {
-	if v.CreatedAtMs.IsNull() || v.CreatedAtMs.Equal(creationOf(live)) {
+// requireSame refuses a VM that has taken the name of the one that was created at this time.
+func requireSame(createdAtMs *int64, live *novacron.Vm) error {
+	if found := creationOf(live); createdAtMs == nil || found == nil || *found == *createdAtMs {
 		return nil
 	}
 	return fmt.Errorf("%s was deleted, and another VM now has its name, which the provider neither "+
-		"changes nor deletes. Run `tofu state rm` for this resource, and `tofu import` to adopt that VM", live.Vm)
+		"changes nor deletes. Run `tofu state rm` for its novacron_vm, and `tofu import` to adopt that VM", live.Vm)
 }
 
 // own returns the VM of the state as the cluster has it.
@@ -32,7 +36,7 @@ func (r *vmResource) own(ctx context.Context, state vm) (*novacron.Vm, error) {
 	if err != nil {
 		return nil, err
 	}
-	return found.JSON200, state.requireSame(found.JSON200)
+	return found.JSON200, requireSame(state.CreatedAtMs.ValueInt64Pointer(), found.JSON200)
 }
 
 // Read compares the VM with the last applied spec, since a refreshed one lacks the removed fields.
@@ -51,7 +55,10 @@ func (r *vmResource) Read(ctx context.Context, in resource.ReadRequest, out *res
 	case failed(&out.Diagnostics, "Cannot read "+name, err):
 		return
 	}
-	state.Host, state.CreatedAtMs = types.StringPointerValue(live.Host), creationOf(live)
+	state.Host = types.StringPointerValue(live.Host)
+	if state.CreatedAtMs.IsNull() {
+		state.CreatedAtMs = types.Int64PointerValue(creationOf(live))
+	}
 	if !state.Spec.IsNull() {
 		written, _ := in.Private.GetKey(ctx, appliedKey)
 		if written == nil {

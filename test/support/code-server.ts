@@ -33,7 +33,8 @@ export async function openEditor(lab: Lab, page: Page, files: Record<string, str
   // It gives up if its own child needs more than 10 s to start.
   await lab.start({ name: 'editor', namespace: null, isRaised: true, ready: 'none', environment,
     command: [...command, '--auth', 'none', '--disable-proxy', '--bind-addr', address] });
-  await retryOnError(() => page.goto(`http://${address}/?folder=${folder}`), { timeoutMs: 120_000, intervalMs: 2_000 });
+  await retryOnError(() => fetch(`http://${address}/healthz`), { timeoutMs: 300_000, intervalMs: 1_000 });
+  await page.goto(`http://${address}/?folder=${folder}`, { waitUntil: 'commit' });
 
   const part = (selector: string, hasText: string | RegExp) => page.locator(selector, { hasText }).filter({ visible: true }).first();
   const input = page.locator('.quick-input-box input');

@@ -42,10 +42,12 @@ export async function diff({ api, url }: Connection, files: TextFile[]): Promise
 
 async function confirm(url: string, plan: Report): Promise<{ restart: boolean } | undefined> {
   const restarts = plan.changes.filter(({ state }) => state === 'needs-restart');
-  const restarting = { title: `Apply and Restart ${restarts.length}`, restart: true };
-  // Not modal, so that a long plan can be scrolled.
-  return window.showWarningMessage(`Apply to ${url}? ${summaryOf(plan)}`,
-    { title: 'Apply', restart: false }, ...restarts.length > 0 ? [restarting] : []);
+  const restarting = { label: 'Apply and Restart', restart: true,
+    description: restarts.map(({ name }) => name).join(', ') };
+  // A dialog would keep a long plan from being scrolled, and a notification would vanish.
+  return window.showQuickPick(
+    [{ label: 'Apply', restart: false }, ...restarts.length > 0 ? [restarting] : []],
+    { title: `Apply to ${url}? ${summaryOf(plan)}`, ignoreFocusOut: true });
 }
 
 export async function apply(connection: Connection, files: TextFile[]): Promise<void> {
@@ -53,8 +55,9 @@ export async function apply(connection: Connection, files: TextFile[]): Promise<
   const plan = await diff(connection, files);
   const choice = await confirm(url, plan);
   if (choice === undefined) return;
-  // The question may have been open for hours.
-  if (reportText(url, await diff(connection, files)) !== reportText(url, plan)) {
+  // The question may have been open for hours, and another plan may be on the screen.
+  const confirmed = reportText(url, plan);
+  if (planText !== confirmed || reportText(url, await diff(connection, files)) !== confirmed) {
     throw new Error('The plan has changed, and nothing was applied. Check it and apply again');
   }
   const options = { location, title: `Applying to ${url}`, cancellable: true };

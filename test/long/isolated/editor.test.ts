@@ -28,7 +28,7 @@ describeWith('the VS Code extension', [...missingForLab(), ...missingPrograms('c
   const problem = (text: string) => editor.part('.markers-panel .monaco-list-row', text).waitFor();
   const row = (text: string | RegExp) => editor.part('.sidebar .monaco-list-row', text);
   const inPlan = (text: string) => editor.part('.monaco-editor[data-uri^="novacron:"]', text).waitFor();
-  const confirm = (name: string) => editor.notice('Apply to').getByRole('button', { name, exact: true }).click();
+  const confirm = (name: string) => editor.part('.quick-input-title', 'Apply to').waitFor().then(() => editor.pick(name));
   async function complete(typed: string, label: string): Promise<void> {
     await page.keyboard.type(typed);
     await page.keyboard.press('Escape');
@@ -143,7 +143,7 @@ describeWith('the VS Code extension', [...missingForLab(), ...missingPrograms('c
   it('shows a manual edit, applies no outdated plan, and restarts only when told', async () => {
     await editor.open('web.yaml');
     await editor.run('NovaCron: Apply to the Cluster');
-    await editor.notice('1 unchanged').waitFor();
+    await editor.part('.quick-input-title', '1 unchanged').waitFor();
     await byHand('PATCH /v1/vms/web', { changes: { memory: '256M' }, restart: true, grace: '0s' });
     await confirm('Apply');
     await editor.notice('The plan has changed').waitFor();
@@ -152,7 +152,7 @@ describeWith('the VS Code extension', [...missingForLab(), ...missingPrograms('c
     await confirm('Apply');
     await editor.notice('Not everything was applied: 1 needs-restart').waitFor();
     await editor.run('NovaCron: Apply to the Cluster');
-    await confirm('Apply and Restart 1');
+    await confirm('Apply and Restart');
     await editor.notice('Applied: 1 done').waitFor();
   });
 

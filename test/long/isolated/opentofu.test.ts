@@ -157,13 +157,20 @@ describeInLab('the OpenTofu provider', () => {
   });
 
   it('deletes its own VM, but not another of the same name', async () => {
+    const ofVm = { vm_created_at_ms: '${novacron_vm.it.created_at_ms}' };
+    resources['protection'] = { ...ofVm, vm: 'web', repository: 'offsite' };
+    resources['schedule'] = { ...ofVm, name: 'daily', action: 'backup', every: '1d', paused: true, arguments: '{"vm": "web"}' };
+    await converge();
     await ok('plan -destroy -out=earlier');
     await byHand('POST /v1/vms/web/stop', { grace: '0s' });
     await byHand('DELETE /v1/vms/web');
+    expect(await plan(2)).toMatch(/novacron_schedule.it must be replaced.* 3 to add/);
     await byHand('POST /v1/vms', { spec: { ...spec, name: 'web' }, start: false });
-    expect(await plan(0)).toContain('Another VM is named web');
     expect(await ok('plan -no-color -destroy', 1)).toContain('another VM now has its name');
     expect(await ok('apply -no-color earlier', 1)).toContain('another VM now has its name');
+    expect(await apply(1)).toMatch(/Another VM is named web.*Cannot create the protection of web/);
+    expect(await web()).not.toHaveProperty('repository');
+    for (const type of ['protection', 'schedule']) delete resources[type];
     await ok('state rm novacron_vm.it');
     await ok('import novacron_vm.it web');
     await converge();
