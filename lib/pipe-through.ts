@@ -5,11 +5,9 @@ const timeoutMs = 30_000;
 
 /** Returns its output. The error has the end of what it wrote to standard error. */
 export const pipeThrough = (
-  [program = '', ...args]: readonly string[], input: Uint8Array, env: NodeJS.ProcessEnv = {},
+  [program = '', ...args]: readonly string[], input: Uint8Array, env: NodeJS.ProcessEnv,
 ): Promise<Buffer> => new Promise((resolve, reject) => {
-  const options = {
-    encoding: 'buffer', timeout: timeoutMs, killSignal: 'SIGKILL', env: { ...process.env, ...env },
-  } as const;
+  const options = { encoding: 'buffer', timeout: timeoutMs, killSignal: 'SIGKILL', env } as const;
   const child = execFile(program, args, options, (error, stdout, stderr) => {
     if (error === null) return resolve(stdout);
     const how = error.killed === true ? `did not end in ${timeoutMs / 1_000} s`

@@ -14,7 +14,7 @@ import { isSilent } from '../../contracts/limits.ts';
 import { backupOverdueMs } from '../../contracts/status/cluster-backup.ts';
 import type { BackupNote } from '../../contracts/status/cluster-backup.ts';
 import { toleranceText, type ControlPlaneStatus } from '../../contracts/status/control-plane.ts';
-import { expiryState, expiryText } from '../../lib/pki/expiry.ts';
+import { authorityExpiryState, expiryState, expiryText } from '../../lib/pki/expiry.ts';
 import type { Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
 import { table, type CommandResult } from '../output.ts';
@@ -27,6 +27,11 @@ const rowCountMax = 8;
 
 const partNames = {
   temporal: 'Temporal', ledger: 'ledger', control: 'control worker', authority: 'authority',
+} as const;
+
+const authorityAdvice = {
+  root: 'replace it with `novacron cert authority rotate`',
+  intermediate: 'have your own authority sign `novacron cert authority request` again',
 } as const;
 
 function section(head: readonly string[], rows: readonly string[][], command: string): string[] {
@@ -107,6 +112,8 @@ function fieldsOf(status: ClusterStatus, nowMs: number) {
       identity: `${one.identity.role}/${one.identity.name}`, serial: one.serial,
       notAfterMs: one.notAfterMs, state: expiryState(one, nowMs),
     })),
+    authorityExpiries: (status.authorityExpiries ?? [])
+      .map((one) => ({ ...one, state: authorityExpiryState(one.notAfterMs, nowMs) })),
   };
 }
 
@@ -118,6 +125,7 @@ export function statusResult(status: ClusterStatus, nowMs: number): CommandResul
   const fields = fieldsOf(status, nowMs);
   const { parts, hosts, vms, migrations, certificates, replication, problems, backup } = fields;
   const overdue = certificates.filter(({ state }) => state !== 'valid');
+  const ending = fields.authorityExpiries.filter(({ state }) => state !== 'valid');
   const isDown = parts.some(({ problem }) => problem !== null)
     || hosts?.some(({ state }) => state === 'silent') === true;
   const missed = replication.filter((one) => one.missed !== null);
@@ -163,12 +171,14 @@ export function statusResult(status: ClusterStatus, nowMs: number): CommandResul
       migrations?.length}`,
     ...first === undefined ? [] : [`certificates: ${certificates.length}; the first (${
       first.identity}) ${expiryText(first, nowMs)}`],
+    ...ending.map((one) => `WARNING: the authority's ${one.certificate} certificate ${
+      expiryText(one, nowMs)}; ${authorityAdvice[one.certificate]}`),
     ...status.scheduleProblems === null && !isDown ? ['The schedules could not be read.'] : [],
     ...fields.controlPlane === null ? [] : controlLines(fields.controlPlane),
     ...backup === null ? [] : backupLines(backup),
   ];
   const exitCode = isDown ? exitCodes.unreachable
-    : overdue.length > 0 ? exitCodes.notAllowed
+    : overdue.length + ending.length > 0 ? exitCodes.notAllowed
       : missed.length + problems.length + fields.held.length > 0 || backup?.state === 'overdue'
         || fields.incidents.length + fields.poolProblems.length > 0
         || replication.some(({ recoveryRisk }) => recoveryRisk !== undefined)

@@ -20,6 +20,7 @@ import type { ControlPlaneStatus } from '../../contracts/status/control-plane.ts
 import { placesOf } from '../../lib/control-plane/machine-list.ts';
 import { firstToWork, placeOfUrl } from '../../lib/control-plane/reach.ts';
 import { endpointIdentity } from '../../lib/pki/authority-endpoint.ts';
+import { readAuthorityExpiries, type AuthorityExpiry } from '../../lib/pki/authority-expiry.ts';
 import { listCertificates, readCertificate } from '../../lib/pki/certificates.ts';
 import type { IssuedCertificate } from '../../lib/pki/certificates.ts';
 import { isLogin } from '../../lib/pki/logins.ts';
@@ -83,6 +84,7 @@ export interface ClusterStatus {
   readonly controlPlane?: ControlPlaneStatus | null;
   /** Earliest expiry first. */
   readonly certificates: readonly IssuedCertificate[];
+  readonly authorityExpiries?: readonly AuthorityExpiry[];
 }
 
 const problemOf = (check: Promise<unknown>): Promise<string | null> =>
@@ -243,5 +245,6 @@ export async function readClusterStatus(config: OperatorConfig): Promise<Cluster
   return {
     parts, certificates, backup, held, controlPlane, stranded, incidents, pools, ...known,
     replication: withPointAges(replication, stranded),
+    authorityExpiries: readAuthorityExpiries(config.tls, config.certificatesDir),
   };
 }

@@ -262,6 +262,10 @@ const mirrorSteps = [
     run: runScript('lab/machines/libguestfs-tree.ts'),
   },
   {
+    name: 'SoftHSM for Debian 13', after: ['system packages', 'npm packages'],
+    tests: ['machines-keys'], run: runScript('lab/machines/softhsm-packages.ts'),
+  },
+  {
     name: 'Debian 13 kernel', after: ['system packages', 'npm packages'],
     tests: ['machines-kvm', 'libvirt/apparmor'], run: runScript('lab/machines/emulated/kernel.ts'),
   },

@@ -284,6 +284,16 @@ tests:
       - expr: 'count(ALERTS{alertname="NovaCronCertificateNotRenewed", alertstate="firing"})'
         eval_time: 26m
         exp_samples: [{value: 1}]
+  - name: NovaCronAuthorityExpiring
+    interval: 1m
+    input_series:
+      - {series: 'novacron_authority_expiry_seconds{certificate="root"}', values: 90000000-60x39}
+      - {series: 'novacron_authority_expiry_seconds{certificate="intermediate"}', values: 2593200-60x39}
+    alert_rule_test: [{alertname: NovaCronAuthorityExpiring, eval_time: 20m}]
+    promql_expr_test:
+      - expr: 'count(ALERTS{alertname="NovaCronAuthorityExpiring", alertstate="firing"})'
+        eval_time: 38m
+        exp_samples: [{value: 1}]
   - name: NovaCronBackupOld
     interval: 1m
     input_series:

@@ -230,6 +230,13 @@ groups:
         annotations:
           summary: The certificate of {{ $labels.process }} {{ $labels.name }} expires soon
           runbook: docs/operations/alerts.md#novacroncertificatenotrenewed
+      - alert: NovaCronAuthorityExpiring
+        expr: min by (certificate) (novacron_authority_expiry_seconds) < 30 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The authority's {{ $labels.certificate }} certificate ends within 30 days
+          runbook: docs/operations/alerts.md#novacronauthorityexpiring
       - alert: NovaCronBackupOld
         expr: min(novacron_cluster_backup_age_seconds) > 86400
         for: 15m

@@ -34,7 +34,7 @@ import { renewAtMs } from './expiry.ts';
 import { noteHolder } from './holders.ts';
 import { bundlePath, checkJoinToken, redeemJoinToken, removeExpiredBundles } from './join-token.ts';
 import { apiIdentity, isLogin, loginKey, loginLifeMs } from './logins.ts';
-import { currentChainPem } from './parent-chain.ts';
+import { currentChainPem, newestChainPem } from './parent-chain.ts';
 import { fileIfLost } from './record-gaps.ts';
 import {
   createRevocationList, expiredKeptMs, mergeRevocations, openRevocationList, revokeCertificates,
@@ -340,7 +340,8 @@ async function inform(
   await fileIfLost(dir, shown);
   await noteHolder(dir, shown, request.stage, now());
   const { caPem, caPath } = await openAuthority(dir);
-  return { caPem, retiredPem: pemOf(readRetired(caPath)), chainPem: currentChainPem(dir, now()) };
+  const chainPem = isEndpoint(holderOf(shown)) ? newestChainPem(dir) : currentChainPem(dir, now());
+  return { caPem, retiredPem: pemOf(readRetired(caPath)), chainPem };
 }
 
 async function respond(

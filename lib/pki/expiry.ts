@@ -19,6 +19,10 @@ export function expiryState(certificate: IssuedCertificate, nowMs: number): Expi
   return leftMs < Math.min(lifeMsOf(certificate) / 4, warnMsMax) ? 'expiring' : 'valid';
 }
 
+/** The same for a certificate of the authority itself. The alert rule uses these 30 days too. */
+export const authorityExpiryState = (notAfterMs: number, nowMs: number): ExpiryState =>
+  (notAfterMs <= nowMs ? 'expired' : notAfterMs - nowMs < warnMsMax ? 'expiring' : 'valid');
+
 /** "expires in 89 days", "expired 3 min ago". */
 export function expiryText({ notAfterMs }: { readonly notAfterMs: number }, nowMs: number): string {
   const ms = Math.abs(notAfterMs - nowMs);

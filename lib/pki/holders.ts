@@ -22,6 +22,13 @@ export const holderIdOf = ({ keyId }: IssuedCertificate): string => keyId.slice(
 const readReport = (path: string) => readFile(path, 'utf8')
   .then((text) => holderReport.parse(JSON.parse(text))).catch(() => null);
 
+async function* readReports(dir: string) {
+  for (const holder of await readdir(reportsDir(dir)).catch(() => [])) {
+    const report = await readReport(join(reportsDir(dir), holder));
+    if (report !== null) yield { ...report, holder };
+  }
+}
+
 /** Records that a holder has this certificate and the roots of `stage` on its disk. */
 export async function noteHolder(
   dir: string, certificate: X509Certificate, stage: string, nowMs: number,
@@ -43,13 +50,16 @@ export async function readyHolders(dir: string, nowMs: number): Promise<string[]
   const { roots } = await openAuthority(dir);
   const [stage, needsNewest] = [stageOf(roots), phaseOf(roots) !== 'trusting'];
   const ready: string[] = [];
-  for (const name of await readdir(reportsDir(dir)).catch(() => [])) {
-    const report = await readReport(join(reportsDir(dir), name));
-    if (report === null || report.stage < stage || nowMs < report.atMs + loadMs) continue;
-    if (report.hasNewest || !needsNewest) ready.push(name);
+  for await (const report of readReports(dir)) {
+    if (report.stage < stage || nowMs < report.atMs + loadMs) continue;
+    if (report.hasNewest || !needsNewest) ready.push(report.holder);
   }
   return ready;
 }
+
+/** Whether a holder has reported a later step than `stage`. */
+export const isAnyHolderPast = async (dir: string, stage: string): Promise<boolean> =>
+  (await Array.fromAsync(readReports(dir))).some((report) => report.stage > stage);
 
 /** The newest certificate of each key that the next step could cut off, or that lags behind. */
 export async function affectedHolders(dir: string, nowMs: number): Promise<IssuedCertificate[]> {

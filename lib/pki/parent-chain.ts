@@ -7,7 +7,7 @@ import type { X509Certificate } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { publicFileMode, writeFileAtomically } from '../atomic-file.ts';
-import { certificatesIn, fingerprintOf, pemOf, readRoots } from './roots.ts';
+import { certificatesIn, fingerprintOf, newestOf, pemOf, readRoots } from './roots.ts';
 
 export const chainNameOf = (root: X509Certificate): string =>
   `ca-chain-${fingerprintOf(root).slice(0, 16)}.pem`;
@@ -25,6 +25,10 @@ export function currentChainPem(dir: string, nowMs: number): string {
   const chain = readChain(dir, readRoots(join(dir, 'ca.pem'))[0]);
   return chainEndMs(chain) < nowMs ? '' : pemOf(chain);
 }
+
+/** What authorities share, so that each has it before the root begins to sign. */
+export const newestChainPem = (dir: string): string =>
+  pemOf(readChain(dir, newestOf(readRoots(join(dir, 'ca.pem')))));
 
 export const storeChain = (
   dir: string, root: X509Certificate, chain: readonly X509Certificate[],

@@ -29,7 +29,8 @@ async function runTool(
   const wrongPin = failure(`${pinPath} does not hold its PIN`);
   if (pin === '' || refusedPins.has(attempt)) throw wrongPin;
   return pipeThrough(['pkcs11-tool', '--module', modulePath, '--token-label', token, '--login',
-    '--pin', `env:${pinVariable}`, '--id', id, ...args], input, { [pinVariable]: pin },
+    '--pin', `env:${pinVariable}`, '--id', id, ...args], input,
+  { ...process.env, [pinVariable]: pin },
   ).catch(({ message }: Error) => {
     if (!message.includes('CKR_PIN_INCORRECT')) throw failure(message);
     refusedPins.add(attempt);

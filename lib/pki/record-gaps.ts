@@ -8,10 +8,12 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import { publicFileMode, writeFileAtomically } from '../atomic-file.ts';
 import { describeCertificate, issuedPath, lifeMsOf, openAuthority } from './certificates.ts';
-import { isSignedBy } from './roots.ts';
+import { isSignedBy, stageOf } from './roots.ts';
 
 const gapFile = z.object({
-  version: z.literal(1), gaps: z.array(z.object({ fromMs: z.number(), untilMs: z.number() })),
+  version: z.literal(1),
+  /** `stage` is that of the roots in the backup. */
+  gaps: z.object({ fromMs: z.number(), untilMs: z.number(), stage: z.string().optional() }).array(),
 });
 type Gap = z.infer<typeof gapFile>['gaps'][number];
 
@@ -22,10 +24,11 @@ const gapPath = (dir: string): string => join(dir, 'record-gaps.json');
 export const readGaps = (dir: string): readonly Gap[] => (existsSync(gapPath(dir))
   ? gapFile.parse(JSON.parse(readFileSync(gapPath(dir), 'utf8'))).gaps : []);
 
-export const addGap = (dir: string, gap: Gap): Promise<void> => writeFileAtomically({
-  path: gapPath(dir), mode: publicFileMode,
-  data: `${JSON.stringify({ version: 1, gaps: [...readGaps(dir), gap] })}\n`,
-});
+export async function addGap(dir: string, gap: Omit<Gap, 'stage'>): Promise<void> {
+  const gaps = [...readGaps(dir), { ...gap, stage: stageOf((await openAuthority(dir)).roots) }];
+  const data = `${JSON.stringify({ version: 1, gaps })}\n`;
+  await writeFileAtomically({ path: gapPath(dir), data, mode: publicFileMode });
+}
 
 /** Files a certificate if this authority signed it during a gap, and otherwise does nothing. */
 export async function fileIfLost(dir: string, certificate: X509Certificate): Promise<void> {

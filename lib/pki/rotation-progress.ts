@@ -3,8 +3,9 @@ import type { EndpointAddress } from '../rpc/authority-wire.ts';
 import { fetchAuthorityState } from './authority-client.ts';
 import { endpointMaterial } from './authority-endpoint.ts';
 import { isEndpoint, openAuthority } from './certificates.ts';
-import { affectedHolders, holderIdOf, readyHolders } from './holders.ts';
+import { affectedHolders, holderIdOf, isAnyHolderPast, readyHolders } from './holders.ts';
 import { isLogin } from './logins.ts';
+import { readGaps } from './record-gaps.ts';
 import { parseRoots, phaseOf, stageOf, type Phase } from './roots.ts';
 
 export interface Laggard {
@@ -47,4 +48,21 @@ export async function laggardsOf(
       reason: isLogin(identity)
         ? `a login, which ends at ${new Date(notAfterMs).toISOString()}` : lacks[phase],
     }))];
+}
+
+/** Why holders may have certificates from a new root that has not signed here yet, or null. */
+export async function whyNewRootMaySign(
+  dir: string, authorities: readonly EndpointAddress[],
+): Promise<string | null> {
+  const stage = stageOf((await openAuthority(dir)).roots);
+  if (readGaps(dir).some((gap) => gap.stage === stage)) {
+    return 'this authority was restored from a backup, and the rotation may have gone on after it';
+  }
+  if (await isAnyHolderPast(dir, stage)) return 'a holder has reported a later step';
+  const reasons = await Promise.all(authorities.map((endpoint) =>
+    fetchAuthorityState({ endpoint, material: endpointMaterial(dir) }).then(
+      ({ caPem }) => (stageOf(parseRoots(caPem, endpoint.address)) > stage
+        ? `the authority at ${endpoint.address} is at a later step` : null),
+      ({ message }: Error) => `the step of an authority is unknown (${message})`)));
+  return reasons.find((reason) => reason !== null) ?? null;
 }

@@ -79,9 +79,10 @@ export const enrolResponse = renewResponse.extend({ caPem: z.string(), revoked: 
 export const machinesResponse = z.object({ version, controlMachines: controlMachines.optional() });
 export const joinResponse = enrolResponse.extend(
   { ...machinesResponse.shape, cluster: clusterSettings, files: sharedFiles });
+/** `chainPem` is that of the root that signs, or for another authority that of the newest. */
 export const trustResponse =
   z.object({ version, caPem: z.string(), retiredPem: z.string(), chainPem: z.string() });
-/** Here `chainPem` is that of the newest root, and `problem` why its key cannot sign. */
+/** `problem` says why the newest root's key cannot sign. */
 export const authorityState = trustResponse.extend(
   { ready: z.array(z.string()), keyText: z.string().optional(), problem: z.string().nullable() });
 export type AuthorityState = z.infer<typeof authorityState>;

@@ -4,20 +4,25 @@ import { X509Certificate } from 'node:crypto';
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { Registry } from 'prom-client';
 import { expect, it, onTestFinished } from 'vitest';
+import { statusResult } from '../../cli/commands/status.ts';
 import { hostName, type Identity } from '../../contracts/identity.ts';
 import { followAuthority } from '../../infra/cluster/control/authority-follower.ts';
 import { writeMachineList } from '../../lib/control-plane/machine-list.ts';
 import { enrolHost, fetchAuthorityState, fetchTrustOf } from '../../lib/pki/authority-client.ts';
 import { endpointMaterial, serveAuthority } from '../../lib/pki/authority-endpoint.ts';
+import { readAuthorityExpiries } from '../../lib/pki/authority-expiry.ts';
 import { createAuthority, issueCertificate, lineageOf, type TlsMaterial } from '../../lib/pki/certificates.ts';
 import { certify, requestCertification } from '../../lib/pki/intermediate.ts';
 import { createJoinToken, parseJoinToken } from '../../lib/pki/join-token.ts';
 import { keepCurrent } from '../../lib/pki/keep-current.ts';
+import { addGap } from '../../lib/pki/record-gaps.ts';
 import { createRevocationList, openRevocationList, packRevocations, revokeCertificates } from '../../lib/pki/revocation.ts';
 import { beginRotation, moveTo } from '../../lib/pki/root-rotation.ts';
 import { isSignedBy, newestOf, readRoots, stageOf } from '../../lib/pki/roots.ts';
-import { laggardsOf } from '../../lib/pki/rotation-progress.ts';
+import { laggardsOf, whyNewRootMaySign } from '../../lib/pki/rotation-progress.ts';
+import { registerCertificateMetrics } from '../../runners/certificate-metrics.ts';
 
 const soon = { timeout: 15_000 };
 const rootsOf = (dir: string) => readRoots(join(dir, 'ca.pem'));
@@ -125,13 +130,31 @@ it('leads another authority along, and a holder neither back nor to a control wo
   expect(isSignedBy(new X509Certificate(readFileSync(host.certPath)), [rootsOf(dir)[0]])).toBe(true);
 }, 60_000);
 
+it('knows that the new root may be in use after a restore, or from a holder or another authority', async () => {
+  const { base, dir, holder, serve, endpoint, follow, begin, switchOver } = await setUp();
+  const host = await holder({ role: 'host', name: 'h' });
+  const [behind, gap] = [join(base, 'behind'), { fromMs: Date.now(), untilMs: Date.now() }];
+  await addGap(dir, gap);
+  await begin();
+  await follow(host);
+  expect(await whyNewRootMaySign(dir, [endpoint]), 'restored before this rotation').toBeNull();
+  cpSync(dir, behind, { recursive: true });
+  await switchOver();
+  await follow(host);
+  expect(await whyNewRootMaySign(behind, [endpoint])).toMatch('is at a later step');
+  await follow(host, await serve(behind));
+  expect(await whyNewRootMaySign(behind, [])).toMatch('a holder has reported');
+  await addGap(behind, gap);
+  expect(await whyNewRootMaySign(behind, [])).toMatch('restored from a backup');
+}, 60_000);
+
 it("runs as an intermediate that openssl signs, and trusts nothing else of that authority's", async () => {
   const { base, dir, holder, endpoint, follow, begin, switchOver } = await setUp();
   const openssl = (words: string) => execFileSync('openssl', words.split(' '), { cwd: base, stdio: 'pipe' }).toString();
   const newKey = '-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes';
   const read = (name: string) => readFileSync(join(base, name), 'utf8');
   openssl('req -x509 -newkey rsa:2048 -nodes -subj /CN=corporate -keyout root.key -out root.pem -addext keyUsage=keyCertSign');
-  openssl(`req -x509 ${newKey} -subj /CN=issuing -keyout issuing.key -out issuing.pem -CA root.pem -CAkey root.key -addext keyUsage=keyCertSign`);
+  openssl(`req -x509 ${newKey} -days 100 -subj /CN=issuing -keyout issuing.key -out issuing.pem -CA root.pem -CAkey root.key -addext keyUsage=keyCertSign`);
   const web = await holder({ role: 'web', name: 'page' });
   await expect(begin('no name')).rejects.toThrow('one CN');
   await begin('C=DE, O=Example, CN=VMs 2027');
@@ -149,6 +172,19 @@ it("runs as an intermediate that openssl signs, and trusts nothing else of that 
   expect(await follow(web)).toMatchObject({ isRenewed: true, problem: null });
   expect(await follow(web)).toMatchObject({ isRenewed: false, problem: null });
   expect(openssl(`verify -x509_strict -purpose sslserver -CAfile root.pem -untrusted ${web.certPath} ${web.certPath}`)).toContain('OK');
+
+  const statusAfter = (days: number) => {
+    const { exitCode, lines } = statusResult({ parts: [], hosts: [], vms: [], migrations: [], certificates: [],
+      authorityExpiries: readAuthorityExpiries(web, dir) }, Date.now() + days * 86_400_000);
+    return [exitCode, ...lines.join().match(/\w+ certificate expire./g) ?? []];
+  };
+  // The issuing certificate ends before the one that it signed.
+  expect([69, 71, 3_630].map(statusAfter)).toEqual(
+    [[0], [7, 'intermediate certificate expires'], [7, 'root certificate expires', 'intermediate certificate expired']]);
+  const registry = new Registry();
+  registerCertificateMetrics(registry, web);
+  const { values } = await registry.getSingleMetric('novacron_authority_expiry_seconds')!.get();
+  expect(values.map(({ labels, value }) => [labels['certificate'], Math.round(value / 86_400)])).toEqual([['root', 3_650], ['intermediate', 100]]);
 
   openssl(`req -x509 ${newKey} -subj /CN=x -keyout x.key -out x.pem -CA root.pem -CAkey root.key -addext subjectAltName=URI:novacron://operator/x`);
   await expect(fetchTrustOf({ endpoint, material: { certPath: join(base, 'x.pem'), keyPath: join(base, 'x.key'), caPath: web.caPath } }))

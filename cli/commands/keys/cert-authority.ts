@@ -14,7 +14,8 @@ import { chainEndMs, readChain } from '../../../lib/pki/parent-chain.ts';
 import type { Pkcs11Token } from '../../../lib/pki/pkcs11.ts';
 import { beginRotation, moveTo } from '../../../lib/pki/root-rotation.ts';
 import { fingerprintOf, newestOf, phaseOf, phases, type Phase } from '../../../lib/pki/roots.ts';
-import { laggardsOf, type Laggard } from '../../../lib/pki/rotation-progress.ts';
+import { laggardsOf, whyNewRootMaySign, type Laggard } from '../../../lib/pki/rotation-progress.ts';
+import type { EndpointAddress } from '../../../lib/rpc/authority-wire.ts';
 import { readDurationMs, type Context } from '../../context.ts';
 import { unaudited } from '../../offer.ts';
 import { done, printable, table, type CommandResult } from '../../output.ts';
@@ -31,12 +32,17 @@ const nextStep: Record<Phase, string[]> = {
   settled: [],
 };
 
-async function laggards(context: Context, dir: string): Promise<Laggard[]> {
+const uncertified = 'Your own authority has not certified the new root: repeat `request` and '
+  + '`certify`.';
+
+async function authoritiesOf(context: Context, dir: string): Promise<readonly EndpointAddress[]> {
   const config = await context.backend.config().catch(() => null);
   const own = config?.certificatesDir === dir ? config.authority : undefined;
-  const authorities = config && own ? placesOf(dirname(config.tls.caPath), own) ?? [own] : [];
-  return laggardsOf(dir, authorities, context.world.now());
+  return config && own ? placesOf(dirname(config.tls.caPath), own) ?? [own] : [];
 }
+
+const laggards = async (context: Context, dir: string): Promise<Laggard[]> =>
+  laggardsOf(dir, await authoritiesOf(context, dir), context.world.now());
 
 async function show(context: Context, place: Place): Promise<CommandResult> {
   const dir = await currentAuthorityDir(context, place);
@@ -51,6 +57,7 @@ async function show(context: Context, place: Place): Promise<CommandResult> {
     };
   }));
   const [phase, waitingFor] = [phaseOf(certificates), await laggards(context, dir)];
+  const [old, next] = phase === 'trusting' ? roots : roots.toReversed();
   return done({ phase, caPath, roots, waitingFor },
     ...roots.flatMap(({ fingerprint, signs, notAfterMs, pkcs11, parent }) => [
       `root ${fingerprint}`,
@@ -60,12 +67,13 @@ async function show(context: Context, place: Place): Promise<CommandResult> {
         : [printable(`  certified by ${parent.name} until ${day(parent.notAfterMs)}`)]]),
     ...waitingFor.length === 0 ? [] : table(['WAITING FOR', 'SERIAL', 'REASON'],
       waitingFor.map(({ identity, serial, reason }) => [identity, serial ?? '-', reason])),
-    ...nextStep[phase]);
+    ...old?.parent && next?.parent === null ? [uncertified] : [], ...nextStep[phase]);
 }
 
 interface RotateFlags extends Place {
   readonly subject?: string;
   readonly replace?: boolean;
+  readonly force?: boolean;
   readonly keyInFile?: boolean;
   readonly pkcs11Module?: string;
   readonly pkcs11Token?: string;
@@ -94,6 +102,10 @@ async function rotate(context: Context, flags: RotateFlags): Promise<CommandResu
     throw new CodedError('input/invalid', `a rotation is under way; ${phase === 'trusting'
       ? 'go on with `novacron cert authority switch`, or start again with --replace'
       : 'end it with `novacron cert authority retire`'}`);
+  }
+  if (phase === 'trusting' && flags.force !== true) {
+    const why = await whyNewRootMaySign(dir, await authoritiesOf(context, dir));
+    if (why !== null) throw new CodedError('certificate/root-in-use', why);
   }
   const token = await tokenFor(context, dir, flags);
   await beginRotation({ dir, token, subject: flags.subject, nowMs: context.world.now() });
@@ -169,7 +181,8 @@ export function addAuthorityCommands(cert: Command, context: Context): void {
     .option('--pin-file <file>', "the file with the token's PIN, which the authority must read")
     .addOption(new Option('--key-in-file', 'keep its key in a file, though the old is in a token')
       .conflicts('pkcs11Module'))
-    .option('--replace', 'drop the new root of a rotation that has not switched yet'),
+    .option('--replace', 'drop the new root of a rotation that has not switched yet')
+    .option('--force', 'with --replace: although hosts that use that root must then join again'),
   (flags: RotateFlags) => rotate(context, flags));
   act(stepCommand('switch', 'sign with the new root, once every holder trusts it'),
     (flags: StepFlags) => step(context, 'trusting', flags));

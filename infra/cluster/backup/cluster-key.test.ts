@@ -30,7 +30,8 @@ it('opens old backups after a rotation and through a hook, and survives a faulty
   expect((await ensureClusterKey(layout, null)).key).not.toEqual(first);
   expect(await open()).toBe('old');
 
-  for (const [script, reason] of [['cat', 'the key itself'], ['echo x', 'other bytes'], ['echo denied >&2; exit 3', 'failed (3): denied']] as const) {
+  for (const [script, reason] of [['cat', 'the key itself'], ['echo x', 'other bytes'], ['echo denied >&2; exit 3', 'failed (3): denied'],
+    [': ${VITEST?is not inherited}', 'is not inherited']] as const) {
     await expect(writeClusterKeys(layout, { ...rotated, wrapper: hook(script) })).rejects.toThrow(reason);
     expect(readFileSync(path, 'utf8')).toBe(plain);
   }

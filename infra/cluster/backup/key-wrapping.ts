@@ -2,6 +2,7 @@
 import type { IncomingMessage } from 'node:http';
 import http from 'node:http';
 import https from 'node:https';
+import { userInfo } from 'node:os';
 import { json } from 'node:stream/consumers';
 import { z } from 'zod';
 import { CodedError } from '../../../contracts/failures.ts';
@@ -65,6 +66,12 @@ async function askVault(
     answer?.errors.join('; ').replace(/\s+/g, ' ').slice(0, 300) ?? ''}`.trim());
 }
 
+/** A hook that relied on a shell's variables would pass `wrap`, and fail in every hourly backup. */
+const runHook = (
+  { programPath }: z.infer<typeof hook>, action: 'wrap' | 'unwrap', input: Buffer,
+): Promise<Buffer> => pipeThrough([programPath, action], input, {
+  PATH: '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin', HOME: userInfo().homedir });
+
 const failure = (wrapper: KeyWrapper, action: string) => (error: Error): never => {
   throw new CodedError('backup/key-service',
     `${wrapperText(wrapper)} did not ${action} the cluster key: ${error.message}`);
@@ -74,7 +81,7 @@ const failure = (wrapper: KeyWrapper, action: string) => (error: Error): never =
 export const unwrap = (wrapper: KeyWrapper, wrapped: string): Promise<Buffer> =>
   (wrapper.kind === 'vault'
     ? askVault(wrapper, 'decrypt', wrapped).then((text) => Buffer.from(text, 'base64'))
-    : pipeThrough([wrapper.programPath, 'unwrap'], Buffer.from(wrapped, 'base64'))
+    : runHook(wrapper, 'unwrap', Buffer.from(wrapped, 'base64'))
   ).catch(failure(wrapper, 'unwrap'));
 
 /** It unwraps the result too, because a key that does not come back is lost with every backup. */
@@ -82,7 +89,7 @@ export async function wrap(wrapper: KeyWrapper, secret: Buffer): Promise<string>
   const fail = failure(wrapper, 'wrap');
   const wrapped = await (wrapper.kind === 'vault'
     ? askVault(wrapper, 'encrypt', secret.toString('base64'))
-    : pipeThrough([wrapper.programPath, 'wrap'], secret).then((data) => data.toString('base64'))
+    : runHook(wrapper, 'wrap', secret).then((data) => data.toString('base64'))
   ).catch(fail);
   if (Buffer.from(wrapped, 'base64').includes(secret)) fail(new Error('it gave the key itself'));
   return (await unwrap(wrapper, wrapped)).equals(secret) ? wrapped

@@ -123,6 +123,18 @@ async function newestOffMachineOf(
   return found.flat().toSorted((a, b) => b.takenAtMs - a.takenAtMs)[0] ?? null;
 }
 
+/** Nothing copies a rotated key, and the operator's copy must open every machine's backups. */
+async function compareKey(
+  { machine: { host, layout }, controlHosts, warn }: Run, other: BackupNote, keyId: string,
+): Promise<void> {
+  if (other.keyId === keyId || other.host === host.name) return;
+  const path = clusterKeyPath(layout);
+  if (controlHosts.includes(other.host) && other.newest.takenAtMs > (await stat(path)).ctimeMs) {
+    warn(`the last backup of ${other.host} has another key than this one of ${host.name}: put the `
+      + `newest ${path} on every control machine`);
+  }
+}
+
 async function backUp(run: Run, request: BackupRequest): Promise<TakenBackup> {
   const { machine: { layout, host }, store, backend, report, warnings } = run;
   const [settings, origins] = [readBackupSettings(layout), originsOf(layout)];
@@ -141,6 +153,7 @@ async function backUp(run: Run, request: BackupRequest): Promise<TakenBackup> {
     series: parseBackupName(earlier?.newest.name ?? '')?.series ?? randomBytes(4).toString('hex'),
   };
   const [name, keyId] = [backupFileName(named), clusterKeyId(key)];
+  if (ofAny !== null) await compareKey(run, ofAny, keyId);
   await writeArchive(
     run, name, { version: 1, release, takenAtMs, cluster, ledgerIndex, origins, warnings }, key);
   const path = store.pathOf(name);

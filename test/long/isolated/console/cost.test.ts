@@ -77,7 +77,8 @@ describePage('cost', { raise: () => RestoreStage.raise(2, { prepare }) }, (web) 
 
   it('charges each minute of a guest once, and finds it too large from the week of both hosts', async () => {
     const { stage } = web.lab;
-    await expect.poll(async () => (await rowsOfDb())[0]?.runningHours ?? 0, patiently).toBeGreaterThan(0);
+    // By the second sample, the runner has measured the guest too.
+    await expect.poll(async () => (await rowsOfDb())[0]?.runningHours ?? 0, patiently).toBeGreaterThan(1.5 / 60);
     const [[before], { gaps }] = [await rowsOfDb(), await byVm()];
     const api = stage.lab.started('api');
     await api.kill();
@@ -88,7 +89,12 @@ describePage('cost', { raise: () => RestoreStage.raise(2, { prepare }) }, (web) 
       const runner = stage.process(`host-h${number}`);
       await runner.kill();
       const store = new SeriesStore(join(hostStateDirectory(stage.lab, stage.lab.host(number)), 'history/graphs.sqlite'));
-      for (const atMs of stepsOf('week', Date.now()).slice(-100)) {
+      if (number === 1) {
+        const measured = (await store.peaks(Date.now())).find(({ subject }) => subject === vmSubject({ vm: 'db', createdAtMs }));
+        expect(measured?.memoryUsedBytes, "the runner's own readings").toBeGreaterThan(16 * mib);
+      }
+      // The next half hour may begin before the report.
+      for (const atMs of stepsOf('week', Date.now() + 1_800_000).slice(-100)) {
         await store.add(new Map([[vmSubject({ vm: 'db', createdAtMs }),
           { cpuPercent: [4 * number, 10_000], memoryUsedBytes: [90 * mib, 10_000] }]]), atMs);
       }
@@ -109,7 +115,7 @@ describePage('cost', { raise: () => RestoreStage.raise(2, { prepare }) }, (web) 
     await web.row(/^db.*2 → 1/).waitFor();
     await web.page.setViewportSize({ width: 1_200, height: 900 });
     await web.illustrate('cost');
-  }, 300_000);
+  }, 5 * patiently.timeout);
 
   it('shows a member only its project, and lets it download that as FOCUS', async () => {
     await web.signIn(await web.newToken('operator', 'shop'));
