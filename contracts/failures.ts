@@ -511,8 +511,6 @@ export const failures = {
     'Run `novacron cert rotate`.'),
   'certificate/key': row("The authority's key cannot sign", true, 'operator',
     "Check the PKCS#11 token, and that the authority's user can read its PIN."),
-  'certificate/root-in-use': row('Dropping the new root could lock hosts out', false, 'operator',
-    'End this rotation with `cert authority switch` and `retire`, and then begin another.'),
   'certificate/rotation-waits': row('Some holders have not followed the rotation', true, 'operator',
     '`novacron cert authority show` lists them. Repeat with --wait, or revoke those now gone.'),
   'internal': row('Internal error', false, 'developer', 'Report this with the log.'),

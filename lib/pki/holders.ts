@@ -58,8 +58,10 @@ export async function readyHolders(dir: string, nowMs: number): Promise<string[]
 }
 
 /** Whether a holder has reported a later step than `stage`. */
-export const isAnyHolderPast = async (dir: string, stage: string): Promise<boolean> =>
-  (await Array.fromAsync(readReports(dir))).some((report) => report.stage > stage);
+export async function isAnyHolderPast(dir: string, stage: string): Promise<boolean> {
+  for await (const report of readReports(dir)) if (report.stage > stage) return true;
+  return false;
+}
 
 /** The newest certificate of each key that the next step could cut off, or that lags behind. */
 export async function affectedHolders(dir: string, nowMs: number): Promise<IssuedCertificate[]> {

@@ -103,9 +103,11 @@ async function rotate(context: Context, flags: RotateFlags): Promise<CommandResu
       ? 'go on with `novacron cert authority switch`, or start again with --replace'
       : 'end it with `novacron cert authority retire`'}`);
   }
-  if (phase === 'trusting' && flags.force !== true) {
-    const why = await whyNewRootMaySign(dir, await authoritiesOf(context, dir));
-    if (why !== null) throw new CodedError('certificate/root-in-use', why);
+  const why = phase === 'trusting' && flags.force !== true
+    ? await whyNewRootMaySign(dir, await authoritiesOf(context, dir)) : null;
+  if (why !== null) {
+    throw new CodedError('input/invalid', `--replace could lock hosts out: ${why}. End this `
+      + 'rotation with `novacron cert authority switch` and `retire`, and then begin another');
   }
   const token = await tokenFor(context, dir, flags);
   await beginRotation({ dir, token, subject: flags.subject, nowMs: context.world.now() });

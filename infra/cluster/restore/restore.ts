@@ -20,6 +20,7 @@ import { endpointIdentity } from '../../../lib/pki/authority-endpoint.ts';
 import { lineageOf } from '../../../lib/pki/certificates.ts';
 import { addGap } from '../../../lib/pki/record-gaps.ts';
 import { mergeRevocations } from '../../../lib/pki/revocation.ts';
+import { isSignedBy, readRoots } from '../../../lib/pki/roots.ts';
 import { compareReleases } from '../../../lib/releases.ts';
 import { readBackupFile } from '../backup/archive.ts';
 import type { Manifest } from '../backup/archive.ts';
@@ -95,6 +96,17 @@ async function isForeignHost(layout: Layout, { cluster }: Manifest): Promise<boo
   if (vms.length === 0) return true;
   throw invalid(`this machine belongs to another cluster and has its VMs (${
     vms.slice(0, 10).join(', ')}); restore on another machine`);
+}
+
+/** Otherwise this machine's runner and the restored ledger would refuse each other. */
+function requireMutualTrust(layout: Layout, authority: string): void {
+  const dir = credentialsDir(layout, 'host');
+  if (!existsSync(join(dir, 'ca.pem'))) return;
+  const [own, saved] = [readRoots(join(dir, 'ca.pem')), readRoots(join(authority, 'ca.pem'))];
+  if (isSignedBy(own[0], saved) && isSignedBy(saved[0], own)) return;
+  throw invalid("this host and the backup have different roots, because the authority's was "
+    + `replaced. Use a backup from after that. If there is none, move ${dir} away and repeat the `
+    + 'command; the other hosts may then have to join again');
 }
 
 const withMembers =
@@ -185,6 +197,7 @@ async function prepare(restoring: Restoring, scratch: string): Promise<Prepared>
   checkWebFlags(flags, lost.founder?.api ?? false);
   const isForeign = await isForeignHost(layout, manifest);
   const authority = join(scratch, 'authority');
+  if (!isForeign) requireMutualTrust(layout, authority);
   const former = formerMachines(layout, unpacked, isForeign);
   const caller = await temporaryCaller(authority, scratch);
   const { ledger } = readConfigFile(

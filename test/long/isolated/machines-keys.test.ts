@@ -100,7 +100,7 @@ describeWith('keys and chargeback on three control machines', missingForMachines
     await succeeds(h1, `${wrap}; novacron cluster key rotate; cp ${keyPath} /media; systemctl start novacron-backup`);
     await fails(h2, 'novacron cluster backup', /the last backup of h1 has another key/);
     for (const machine of [h2, h3]) await machine.run(`cp /media/cluster.key ${keyPath}`);
-    await succeeds(h2, 'novacron cluster key show; novacron cluster backup');
+    await succeeds(h2, 'novacron cluster key show; novacron cluster backup --to /media/first-root');
   }, stepMsMax);
 
   it('loses no minute with a machine, for which a rotation then waits', async () => {
@@ -162,6 +162,7 @@ describeWith('keys and chargeback on three control machines', missingForMachines
     await onAll('novacron services stop; rm -r /var/lib/novacron-*');
     const restore = 'novacron init --restore /media/behind.backup --key-file';
     await fails(h1, `${restore} /media/plain.key`, /does not open/);
+    await fails(h1, 'novacron init --restore /media/first-root --key-file /media/cluster.key', /different roots/);
     await succeeds(h1, `${restore} /media/cluster.key`);
     await fails(h1, `${authority} rotate --replace`, /could lock hosts out.*restored from a backup/);
     for (const machine of [h2, h3]) await tier.join(machine);
