@@ -30,8 +30,9 @@ const partNames = {
 } as const;
 
 const authorityAdvice = {
-  root: 'replace it with `novacron cert authority rotate`',
-  intermediate: 'have your own authority sign `novacron cert authority request` again',
+  root: 'replace it with `novacron cert authority rotate` and `switch`',
+  intermediate:
+    'repeat `novacron cert authority request` and `certify`, and in a rotation `switch`',
 } as const;
 
 function section(head: readonly string[], rows: readonly string[][], command: string): string[] {

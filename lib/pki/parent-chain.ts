@@ -30,6 +30,13 @@ export function currentChainPem(dir: string, nowMs: number): string {
 export const newestChainPem = (dir: string): string =>
   pemOf(readChain(dir, newestOf(readRoots(join(dir, 'ca.pem')))));
 
+/** A total order, so that all authorities settle on the newest and most complete chain. */
+export function isBetterChain(pem: string, thanPem: string): boolean {
+  const rankOf = (chain: readonly X509Certificate[]): string =>
+    chain.map(({ validFrom }) => new Date(validFrom).toISOString()).join() + ` ${pemOf(chain)}`;
+  return rankOf(certificatesIn(pem)) > rankOf(certificatesIn(thanPem));
+}
+
 export const storeChain = (
   dir: string, root: X509Certificate, chain: readonly X509Certificate[],
 ): Promise<void> => writeFileAtomically(

@@ -12,7 +12,7 @@ import {
 } from './authority-key.ts';
 import { createRoot, openAuthority } from './certificates.ts';
 import { forgetHolders, readyHolders } from './holders.ts';
-import { chainNameOf, readChain, storeChain } from './parent-chain.ts';
+import { chainNameOf, isBetterChain, readChain, storeChain } from './parent-chain.ts';
 import type { Pkcs11Token } from './pkcs11.ts';
 import { signRevocationsAgain, withAuthorityLock } from './revocation.ts';
 import {
@@ -84,6 +84,6 @@ export async function adoptState(dir: string, other: AuthorityState, nowMs: numb
   const [newest, chain] = [newestOf(roots), certificatesIn(other.chainPem)];
   await moveTo(dir, roots, nowMs,
     { keyText: other.keyText, retired: certificatesIn(other.retiredPem) });
-  const startOf = ([first]: X509Certificate[]): number => Date.parse(first?.validFrom ?? '') || 0;
-  if (startOf(chain) > startOf(readChain(dir, newest))) await storeChain(dir, newest, chain);
+  const ownPem = pemOf(readChain(dir, newest));
+  if (isBetterChain(other.chainPem, ownPem)) await storeChain(dir, newest, chain);
 }

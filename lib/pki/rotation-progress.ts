@@ -50,19 +50,22 @@ export async function laggardsOf(
     }))];
 }
 
+const goOn = 'First end this rotation with `novacron cert authority switch` and `retire`';
+
 /** Why holders may have certificates from a new root that has not signed here yet, or null. */
 export async function whyNewRootMaySign(
   dir: string, authorities: readonly EndpointAddress[],
 ): Promise<string | null> {
   const stage = stageOf((await openAuthority(dir)).roots);
   if (readGaps(dir).some((gap) => gap.stage === stage)) {
-    return 'this authority was restored from a backup, and the rotation may have gone on after it';
+    return `this authority was restored from a backup, and they may be a step ahead. ${goOn}`;
   }
-  if (await isAnyHolderPast(dir, stage)) return 'a holder has reported a later step';
+  if (await isAnyHolderPast(dir, stage)) return `a holder has reported a later step. ${goOn}`;
   const reasons = await Promise.all(authorities.map((endpoint) =>
     fetchAuthorityState({ endpoint, material: endpointMaterial(dir) }).then(
       ({ caPem }) => (stageOf(parseRoots(caPem, endpoint.address)) > stage
-        ? `the authority at ${endpoint.address} is at a later step` : null),
-      ({ message }: Error) => `the step of an authority is unknown (${message})`)));
+        ? `the authority at ${endpoint.address} is at a later step. ${goOn}` : null),
+      ({ message }: Error) => `the step of an authority is unknown (${message}). Start or remove `
+        + 'its control machine, and repeat the command')));
   return reasons.find((reason) => reason !== null) ?? null;
 }

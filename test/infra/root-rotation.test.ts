@@ -17,6 +17,7 @@ import { createAuthority, issueCertificate, lineageOf, type TlsMaterial } from '
 import { certify, requestCertification } from '../../lib/pki/intermediate.ts';
 import { createJoinToken, parseJoinToken } from '../../lib/pki/join-token.ts';
 import { keepCurrent } from '../../lib/pki/keep-current.ts';
+import { isBetterChain } from '../../lib/pki/parent-chain.ts';
 import { addGap } from '../../lib/pki/record-gaps.ts';
 import { createRevocationList, openRevocationList, packRevocations, revokeCertificates } from '../../lib/pki/revocation.ts';
 import { beginRotation, moveTo } from '../../lib/pki/root-rotation.ts';
@@ -166,7 +167,10 @@ it("runs as an intermediate that openssl signs, and trusts nothing else of that 
   await expect(install(openssl(`${sign} -copy_extensions copy -subj /CN=other`))).rejects.toThrow('its subject is not');
   const signed = read('root.pem') + openssl(`${sign} -copy_extensions copy`) + read('issuing.pem');
   await expect(install(signed, Date.now() + 400 * 86_400_000)).rejects.toThrow('has expired');
-  expect(await install(signed)).toHaveLength(2);
+  const chain = (await install(signed)).map(String);
+  expect(chain).toHaveLength(2);
+  const chains = ['', chain[0]!, chain.join('')];
+  expect(chains.map((one) => chains.filter((other) => isBetterChain(one, other)).length)).toEqual([0, 1, 2]);
   await follow(web);
   await switchOver();
   expect(await follow(web)).toMatchObject({ isRenewed: true, problem: null });

@@ -105,10 +105,7 @@ async function rotate(context: Context, flags: RotateFlags): Promise<CommandResu
   }
   const why = phase === 'trusting' && flags.force !== true
     ? await whyNewRootMaySign(dir, await authoritiesOf(context, dir)) : null;
-  if (why !== null) {
-    throw new CodedError('input/invalid', `--replace could lock hosts out: ${why}. End this `
-      + 'rotation with `novacron cert authority switch` and `retire`, and then begin another');
-  }
+  if (why !== null) throw new CodedError('input/invalid', `--replace could lock hosts out: ${why}`);
   const token = await tokenFor(context, dir, flags);
   await beginRotation({ dir, token, subject: flags.subject, nowMs: context.world.now() });
   return show(context, flags);

@@ -4,7 +4,7 @@ import type { Logger } from 'pino';
 import { hasGrown, placesOf } from '../../../lib/control-plane/machine-list.ts';
 import { fetchAuthorityState, fetchTrustOf } from '../../../lib/pki/authority-client.ts';
 import { endpointMaterial } from '../../../lib/pki/authority-endpoint.ts';
-import { newestChainPem } from '../../../lib/pki/parent-chain.ts';
+import { isBetterChain, newestChainPem } from '../../../lib/pki/parent-chain.ts';
 import { adoptState } from '../../../lib/pki/root-rotation.ts';
 import { parseRoots, readRoots, stageOf } from '../../../lib/pki/roots.ts';
 import type { EndpointAddress } from '../../../lib/rpc/authority-wire.ts';
@@ -24,8 +24,7 @@ export async function followAuthority(
   const { caPem, chainPem } = await fetchTrustOf(access);
   const own = stageOf(readRoots(access.material.caPath));
   const other = stageOf(parseRoots(caPem, endpoint.address));
-  const hasOtherChain = chainPem !== '' && chainPem !== newestChainPem(dir);
-  if (other < own || (other === own && !hasOtherChain)) return;
+  if (other < own || (other === own && !isBetterChain(chainPem, newestChainPem(dir)))) return;
   await adoptState(dir, await fetchAuthorityState(access, listen.address), Date.now());
 }
 

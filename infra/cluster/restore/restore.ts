@@ -20,7 +20,7 @@ import { endpointIdentity } from '../../../lib/pki/authority-endpoint.ts';
 import { lineageOf } from '../../../lib/pki/certificates.ts';
 import { addGap } from '../../../lib/pki/record-gaps.ts';
 import { mergeRevocations } from '../../../lib/pki/revocation.ts';
-import { isSignedBy, readRoots } from '../../../lib/pki/roots.ts';
+import { isSignedBy, readRoots, stageOf } from '../../../lib/pki/roots.ts';
 import { compareReleases } from '../../../lib/releases.ts';
 import { readBackupFile } from '../backup/archive.ts';
 import type { Manifest } from '../backup/archive.ts';
@@ -104,9 +104,10 @@ function requireMutualTrust(layout: Layout, authority: string): void {
   if (!existsSync(join(dir, 'ca.pem'))) return;
   const [own, saved] = [readRoots(join(dir, 'ca.pem')), readRoots(join(authority, 'ca.pem'))];
   if (isSignedBy(own[0], saved) && isSignedBy(saved[0], own)) return;
-  throw invalid("this host and the backup have different roots, because the authority's was "
-    + `replaced. Use a backup from after that. If there is none, move ${dir} away and repeat the `
-    + 'command; the other hosts may then have to join again');
+  const remedy = `move ${dir} away and repeat the command`;
+  throw invalid(`this host and the backup have different roots: ${stageOf(own) < stageOf(saved)
+    ? `the host has missed a rotation, so ${remedy}`
+    : `use a backup from after the rotation, or ${remedy}; other hosts may have to join again`}`);
 }
 
 const withMembers =
