@@ -32,7 +32,7 @@ export const samples: Record<SchemaName, readonly object[]> = {
     { kind: 'SiteWatch', name: 'shop', probe: '192.0.2.1:7400', plan: { name: 'shop', repository: 'offsite', vms: [{ name: 'db' }] } },
   ],
   'vm': [{ $schema: 'vm.json', description: 'x', memoryBytes: 2 ** 30, image: '../a.qcow2' },
-    { memory: '1G', boot: { kernel: 'vmlinuz', initrd: null, commandLine: 'quiet' } }, fullSpec],
+    { memory: '1G', boot: { kernel: 'vmlinuz', initrd: null, commandLine: 'quiet' }, nics: [{ address: '192.0.2.7/24' }] }, fullSpec],
   'recovery-plan': [{ name: 'shop', repository: 'offsite', vms: [{ name: 'db' }] }, {
     name: 'shop', repository: 'offsite', host: 'h2', rpo: '30s', verify: false, networks: { lab: 'dr' }, clouds: ['aws:eu-west-1'],
     hooks: [{ run: 'open', when: 'before', order: 1 }],

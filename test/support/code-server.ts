@@ -44,10 +44,9 @@ export async function openEditor(lab: Lab, page: Page, files: Record<string, str
     await input.fill(text);
     await pick(label);
   };
-  const ready = () => page.locator('.activitybar').getByRole('tab', { name: 'NovaCron' }).waitFor();
-  await ready();
+  await page.locator('.activitybar').getByRole('tab', { name: 'NovaCron' }).waitFor();
   return {
-    home, folder, write, part, pick, ready,
+    home, part, pick,
     run: (title: string) => search(`>${title}`, title),
     open: async (name: string): Promise<void> => {
       await search(name, name);

@@ -16,7 +16,9 @@ export class Schemas {
       .map((file) => [basename(file, '.json'), readFileSync(join(folder, file), 'utf8')]));
     const { document } = (JSON.parse(this.texts.get('apply')!) as ApplySchema).definitions;
     const kinds = document.properties.kind.enum.join('|');
-    this.#kindLine = new RegExp(`^(- +)?(\\{ *)?kind: *["']?(${kinds})\\b`, 'm');
+    // A key of a document, or of an item in a list of them.
+    const start = String.raw`(- +)?(&\S+ +)?(\{ *)?|-( .*)?\r?\n(  .*\r?\n)*?  `;
+    this.#kindLine = new RegExp(`^(${start})kind: *["']?(${kinds})\\b`, 'm');
   }
 
   nameFor(document: TextDocument): string | undefined {

@@ -121,8 +121,6 @@ describeWith('the VS Code extension', [...missingForLab(), ...missingPrograms('c
     await editor.run('Manage Workspace Trust');
     await page.getByRole('button', { name: /^Trust\b/ }).first().click();
     await page.getByText('You trust this folder').waitFor();
-    await page.reload();
-    await editor.ready();
     await editor.open('list.yaml');
     await editor.run('NovaCron: Apply to the Cluster');
     await inPlan('list.yaml:8');
