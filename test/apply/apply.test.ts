@@ -6,7 +6,7 @@ import { encryptSecrets } from '../../lib/repository/registry.ts';
 import { defaultRetention } from '../../contracts/recovery/repository.ts';
 import { localApi } from '../api/local-api.ts';
 import { sender } from '../api/requests.ts';
-import { spec } from '../cli/fake-world.ts';
+import { hostOf, spec } from '../cli/fake-world.ts';
 import { described, directoryRepository, openWriter, scratch } from '../repository/fixtures.ts';
 import { fakeTemporal } from '../support/fake-temporal.ts';
 
@@ -183,4 +183,23 @@ it('neither creates nor starts a VM that may live elsewhere', async () => {
   await a.apply(files, { role: 'recovery' });
   expect(states(await a.apply([vm('new'), ...['primary', 'recovery'].map((role) => rules(`${role}, onlyAt: ${role}`))]))).toBe('recovery done, new elsewhere');
   expect(a.starts).toEqual([]);
+});
+
+it('plans a VM for each edge host with the label, and waits for one that is absent', async () => {
+  const a = await site();
+  const ledger = await a.backend.ledger();
+  const labels: Record<string, string> = { h1: 'shop', s2: 'shop', s3: 'depot', core: 'shop' };
+  const listHosts = async () => Object.entries(labels).map(([name, kind]) => hostOf(name, {
+    facts: { ...hostOf(name).facts, features: name === 'core' ? [] : ['edge'] }, settings: { 'label.kind': kind }, silentForMs: name === 'h1' ? 86_400_000 : 0 }));
+  a.backend.ledger = async () => Object.assign(Object.create(ledger), { listHosts });
+  const till = vm('till', 'forEachHost: kind=shop');
+  expect((await a.diff([till])).changes).toMatchObject(['till-h1', 'till-s2'].map((name) => ({ name, state: 'planned', operations: ['createVm'] })));
+  expect(states(await a.diff([till, vm('till-s2')]))).toMatch(/^a.yaml:3: name: .*also defined/);
+  delete labels['s2'];
+  for (const name of ['old', 'till-h1']) await a.addVm(name);
+  await a.propose({ kind: 'defer', vm: 'till-h1', host: 'h1', command: 'create', desired: 'running' });
+  expect(states(await a.apply([till, vm('old')], { set: 'shops' }))).toBe('till-h1 waiting');
+  expect(states(await a.apply([till], { set: 'shops', prune: true }))).toBe('till-h1 waiting, old blocked');
+  labels['s3'] = 'shop';
+  expect((await a.admin('GET /v1/drift')).body.changes).toMatchObject([{ name: 'till-s3', action: 'create' }]);
 });
