@@ -5,6 +5,7 @@ import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { runCommand } from '../../lab/command.ts';
 import { commandIn } from '../../lab/processes.ts';
 import { installed } from '../../lab/stores/installed.ts';
+import { listCertificates } from '../../lib/pki/certificates.ts';
 import { retryOnError } from '../../lib/poll.ts';
 import { JoinedCluster } from '../support/joined-cluster.ts';
 import { describeInLab } from '../support/lab-needs.ts';
@@ -23,7 +24,7 @@ describeInLab('keys that are kept elsewhere', () => {
   const vault = (...words: string[]) => runCommand(commandIn(cluster.lab.host(1).namespace,
     [...vaultSettings(), `VAULT_CACERT=${at('vault/vault-ca.pem')}`, vaultProgram, ...words]));
   const authority = (...words: string[]) => cluster.json(1, 'cert', 'authority', ...words);
-  let backupPath: string;
+  const backUpTo = (name: string) => cluster.json(1, 'cluster', 'backup', ...here(), '--to', at(name));
 
   beforeAll(async () => {
     vaultProgram = join(await installed('vault'), 'bin/vault');
@@ -42,6 +43,7 @@ describeInLab('keys that are kept elsewhere', () => {
 
   it("moves the authority's key into a token, and signs and revokes with it", async () => {
     const token = ['--pkcs11-module', modulePath, '--pkcs11-token', 'vms', '--pin-file'];
+    await backUpTo('first-root');
     const wrong = await cluster.run(1, 'cert', 'authority', 'rotate', ...token, file('pin', 'wrong\n'));
     expect(wrong.stderr).toContain('does not hold its PIN');
     const begun = await cluster.run(1, 'cert', 'authority', 'rotate', ...token, file('pin', `${pin}\n`));
@@ -54,10 +56,14 @@ describeInLab('keys that are kept elsewhere', () => {
     await cluster.json(1, 'cert', 'issue', 'operator/ada', '--out', at('ada'));
     expect(await cluster.json(1, 'cert', 'revoke', 'operator/ada')).toMatchObject({ isPublished: true });
     expect(cluster.logs(1)).not.toContain(pin);
-    ({ path: backupPath } = await cluster.json(1, 'cluster', 'backup', ...here()));
   });
 
-  it('wraps and rotates the cluster key, and restores a backup from before that', async () => {
+  it('wraps and rotates the cluster key, and restores a backup from before that and before a switch of roots', async () => {
+    const followed = () => expect.poll(() => authority('show'), { timeout: 120_000, interval: 5_000 }).toMatchObject({ waitingFor: [] });
+    await authority('rotate');
+    await followed();
+    await backUpTo('behind');
+    await authority('switch');
     await retryOnError(() => vault('secrets', 'enable', 'transit'), { timeoutMs: 60_000, intervalMs: 1_000 });
     await vault('write', '-f', 'transit/keys/vms');
     await vault('policy', 'write', 'vms', file('policy.hcl',
@@ -74,10 +80,18 @@ describeInLab('keys that are kept elsewhere', () => {
     expect(JSON.parse(wrapped)).toMatchObject({ wrapped: expect.stringMatching(/^vault:v2:/), keyIds: { length: 2 } });
     expect(wrapped).not.toContain(plain.trim());
 
-    const old = at('old.backup');
-    writeFileSync(old, readFileSync(backupPath));
+    await followed();
     await cluster.json(1, 'services', 'stop', ...here());
-    await cluster.json(1, 'init', '--restore', old, '--key-file', file('copy.key', wrapped), ...cluster.flags(1, { api: true }));
+    // The restore gives these services new keys.
+    const withoutOldKeys = (await listCertificates(join(cluster.dir(1), 'authority')))
+      .filter(({ identity }) => identity.role !== 'host').flatMap(({ serial }) => ['--without', serial]);
+    const restore = ['init', '--key-file', file('copy.key', wrapped), ...cluster.flags(1, { api: true }), '--restore'];
+    expect((await cluster.run(1, ...restore, at('first-root'))).stderr).toContain('different roots');
+    await cluster.json(1, ...restore, at('behind'));
+    expect((await cluster.run(1, 'cert', 'authority', 'rotate', '--replace')).stderr).toMatch(/could lock hosts out.*restored from a backup/s);
+    await authority('switch', '--wait', '1m');
+    console.info((await cluster.run(1, 'cert', 'authority', 'show')).stdout);
+    await authority('retire', '--wait', '1m', ...withoutOldKeys);
     expect(readFileSync(keyPath(), 'utf8')).toBe(wrapped);
     const { path } = await cluster.json(1, 'cluster', 'backup', ...here());
     expect(readFileSync(path, 'latin1')).toMatch(new RegExp(`^novacron-backup 1 ${JSON.parse(wrapped).keyIds[0]} `));
