@@ -257,7 +257,6 @@ describeWith('an encrypted VM', needs, () => {
       && !existsSync(lab.paths('db', 2).directory)) || null, stageMsMax);
     await writeMarker(lab.paths('db'), 'root', 8 * mib, later, 16 * mib);
     const { figures } = await lab.client.migrate('db', { to: 'h2', downtimeBudget: '2s' });
-    console.info('return', figures);
     expect(figures.bytesOnWire, '16 MiB compress, and the baseline has 15').toBeLessThan(8 * mib);
     expect((await (await exported('db'))('root.qcow2')).equals(content.fill(later, 8 * mib, 24 * mib))).toBe(true);
     expect(await filesWith(saved, unsaved, later)).toEqual([]);
@@ -289,7 +288,6 @@ describeWith('failback: an encrypted VM at two sites', missingForLab(), () => {
     await powerOn(home.lab, home.lab.host(1));
     await away.run('handover', plan, '--grace', '0');
     const { vms: [{ reused }] } = await home.run<{ vms: [RecoveryRow] }>('recover', plan);
-    console.info('failback', reused, await sites.sentBytes());
     expect(reused?.changedBytes).toBe(mib);
     expect(reused?.downloadedBytes).toBeLessThan(mib);
     await home.run('vm', 'stop', 'db', '--grace', '0');

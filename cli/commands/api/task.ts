@@ -14,5 +14,5 @@ export function addTaskCommands(program: Command, { offer }: Context): void {
         [kind, vm, timeText(startedAtMs), actor, id]))),
     ...(isComplete ? [] : ['older tasks may be running too'])));
   offer(cancelCreation, ({ changed }, { operation }) => done({ operation, changed },
-    changed ? 'the creation is being cancelled' : 'the creation has ended already'));
+    changed ? 'the task is being cancelled' : 'the task has ended already'));
 }

@@ -62,9 +62,10 @@ describeInLab('tenants on installed machines', () => {
   }, testMsMax);
 
   it('isolates a project, opens a port, and explains both', async () => {
-    const { nics: [{ segment }] } = JSON.parse(await h2.run(`cat ${vms}/web/spec.json`)) as { nics: [{ segment: string }] };
-    await h1.run(`echo '{name: db, memory: 192M, disks: [{sourceImage: ${image}}]}' >small.yaml
-      echo '{name: db, project: shop, firewall: {}, memory: 192M, disks: [{sourceImage: ${image}}]}' >db.yaml`);
+    const { nics: [{ segment }], disks: [{ sourceImage }] } = JSON.parse(await h2.run(`cat ${vms}/web/spec.json`)) as
+      { nics: [{ segment: string }]; disks: [{ sourceImage: string }] };
+    await h1.run(`echo '{name: db, memory: 192M, disks: [{sourceImage: ${sourceImage}}]}' >small.yaml
+      echo '{name: db, project: shop, firewall: {}, memory: 192M, disks: [{sourceImage: ${sourceImage}}]}' >db.yaml`);
     await type('template set small small.yaml');
     await type(`project create shop --ranges 198.18.1.96/27,198.18.1.128/25,2001:db8:0:1::/80 --segments ${segment} --templates small`);
     expect(await refusal(`project create bank --ranges 198.18.1.96/28 --segments ${segment}`)).toContain('shop');
@@ -97,7 +98,7 @@ describeInLab('tenants on installed machines', () => {
     const marker = newMarker();
     await untilRedis(2, `SET marker ${marker}`, '+OK\r\n+OK');
     await type('project set shop --encryption required');
-    await h1.run('sed s/db/other/ db.yaml >other.yaml');
+    await h1.run('sed s/db,/other,/ db.yaml >other.yaml');
     expect(await refusal('vm create --spec other.yaml')).toContain('encrypted: true');
     expect(await refusal('vm edit db encrypted=true')).toContain('add --restart');
 
