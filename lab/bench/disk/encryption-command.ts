@@ -125,6 +125,7 @@ async function series(surroundings: Surroundings, flags: EncryptionFlags): Promi
   const client = await connect({ config: services.operatorConfigPath });
   const guests = await Promise.all(kinds.map((one) => bootGuest(surroundings, client, one, image)));
   try {
+    tell('both guests answer');
     await shapeLink(lab, flags);
     const runs: Record<Kind, Record<string, number>[]> = { plain: [], encrypted: [] };
     for (let run = 1; run <= flags.runs; run += 1) {
