@@ -47,7 +47,7 @@ describe('every route', () => {
   it('refuses a viewer unless it only reads', async () => {
     const viewer = sender(api.url, await api.token({ role: 'viewer' }));
     expect(await notAnswering(403, viewer, walked.filter(({ method }) => method !== 'GET')))
-      .toEqual(['planExperiment', 'startDeviceFlow', 'pollDeviceFlow', 'receiveLogout', 'signIn', 'signOut', 'showStandby']);
+      .toEqual(['diffFiles', 'planExperiment', 'startDeviceFlow', 'pollDeviceFlow', 'receiveLogout', 'signIn', 'signOut', 'showStandby', 'compareSpec']);
     expect((await viewer('GET /v1/tokens')).body.detail).toMatch(/only the role viewer/);
   });
 
