@@ -1,9 +1,11 @@
 /** Small cluster-wide records that the ledger stores for other services. */
 import type { Role } from '../identity.ts';
 
-interface KindRules {
+export interface KindRules {
   /** The roles that may read and write it. Never `host`. */
   readonly roles: readonly Role[];
+  /** Further roles that may only read it. */
+  readonly readers?: readonly Role[];
   readonly countMax: number;
 }
 
@@ -12,7 +14,7 @@ const ofApi = (countMax: number): KindRules => ({ roles: ['operator'], countMax 
 export const recordKinds = {
   schedule: { roles: ['operator', 'control'], countMax: 20_000 },
   token: ofApi(20_000),
-  template: { roles: ['operator', 'control'], countMax: 10_000 },
+  template: { roles: ['operator'], readers: ['control'], countMax: 10_000 },
   pool: { roles: ['operator', 'control'], countMax: 1_000 },
   'pool-state': { roles: ['operator', 'control'], countMax: 1_000 },
   'pool-revision': { roles: ['control'], countMax: 1_000 },
@@ -37,7 +39,7 @@ export const recordKinds = {
   'dns-zone': { roles: ['operator', 'control'], countMax: 1_000 },
   'dns-names': { roles: ['operator', 'control'], countMax: 20_000 },
   'rule-set': { roles: ['operator'], countMax: 10_000 },
-  'project-network': { roles: ['operator', 'control'], countMax: 10_000 },
+  'project-network': { roles: ['operator'], readers: ['control'], countMax: 10_000 },
   /** Open incidents by their subject, and closed ones by their id. */
   incident: { roles: ['operator', 'control'], countMax: 20_000 },
   'incident-report': { roles: ['operator', 'control'], countMax: 20_000 },

@@ -11,7 +11,7 @@ import { hostA, joinHost, must, servedLedger, silent, spec, vm, type ServedLedge
 /** A new role does not compile until it is here; add it to SECURITY.md too. */
 const rights: Record<Role, readonly string[]> = {
   operator: ['temporal', 'read', 'list', 'cordon', 'projects'],
-  control: ['temporal', 'read', 'list', 'cordon', 'create'],
+  control: ['temporal', 'read', 'list', 'cordon', 'create', 'projects'],
   host: ['temporal', 'read', 'list'],
   codec: ['temporal'],
   lab: ['read', 'list'],
@@ -65,4 +65,14 @@ it.each(roles)('gives each role its rights and no others: %s', async (role) => {
   };
   const results = await Promise.allSettled(Object.values(attempts));
   expect(Object.keys(attempts).filter((_, index) => results[index]?.status === 'fulfilled')).toEqual(rights[role]);
+});
+
+it('lets a control worker read what pools need of projects, and change none of it', async () => {
+  const control = served.as(holder('control'));
+  const refusal = [{ accepted: false, code: 'ownership/role' }];
+  for (const of of ['template', 'project-network'] as const) {
+    expect((await control.readRecords({ of })).records).toEqual([]);
+    expect(await control.propose([{ kind: 'set-record', of, name: 'shop', value: {}, ifVersion: 0 }])).toMatchObject(refusal);
+  }
+  expect(await control.propose([{ kind: 'set-project', project: { name: 'shop', quota: {}, segments: [], templates: [] } }])).toMatchObject(refusal);
 });

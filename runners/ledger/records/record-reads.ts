@@ -2,7 +2,7 @@
 import { CodedError } from '../../../contracts/failures.ts';
 import type { Identity } from '../../../contracts/identity.ts';
 import { recordKinds } from '../../../contracts/api/records.ts';
-import type { RecordKind, RecordQuery } from '../../../contracts/api/records.ts';
+import type { KindRules, RecordKind, RecordQuery } from '../../../contracts/api/records.ts';
 import { recordDenial } from '../../ownership/record-events.ts';
 import type { LedgerState } from '../../ownership/state.ts';
 
@@ -13,7 +13,8 @@ export function recordsFor(
   caller: Identity, state: LedgerState, { of, ...query }: Omit<RecordQuery, 'of'> & { of: string },
 ): readonly unknown[] {
   if (!isKnown(of)) throw new CodedError('ownership/outdated', `it has no ${of} records`);
-  const denial = recordDenial(caller, of);
+  const { readers }: KindRules = recordKinds[of];
+  const denial = readers?.includes(caller.role) ? null : recordDenial(caller, of);
   if (denial !== null) throw new CodedError('ownership/role', denial);
   const { revision, records } = state.records.read({ ...query, of });
   return [revision, ...records];
