@@ -2,6 +2,8 @@
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+import type { Ledger } from '../../contracts/ownership.ts';
+import type { LedgerKeeping } from '../../contracts/ledger-group.ts';
 import { connectLedger } from '../../client/ledger/client.ts';
 import type { Identity, Role } from '../../contracts/identity.ts';
 import { serveTlsFront } from '../../infra/temporal/tls-front.ts';
@@ -68,7 +70,7 @@ it.each(roles)('gives each role its rights and no others: %s', async (role) => {
 });
 
 it('lets a control worker read what pools need of projects, and change none of it', async () => {
-  const control = served.as(holder('control'));
+  const control = served.as(holder('control')) as Ledger & LedgerKeeping;
   const refusal = [{ accepted: false, code: 'ownership/role' }];
   for (const of of ['template', 'project-network'] as const) {
     expect((await control.readRecords({ of })).records).toEqual([]);
