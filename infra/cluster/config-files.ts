@@ -191,6 +191,6 @@ export async function writeFounderConfigs(
     { ...own, temporal: { ...own.temporal, uiUrl }, revokedPath, authority });
   await writeWithDatabase('api', {
     operatorConfigPath: configPath(layout, 'api-operator'), stateDir: layout.state('api'),
-    listen: loopback(ports.api),
+    listen: loopback(ports.api), metrics: loopback(ports.apiMetrics),
   });
 }

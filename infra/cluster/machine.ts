@@ -16,7 +16,7 @@ export const ports = {
   etcd: 7462, etcdPeers: 7463,
   // These listen on loopback.
   temporal: 7233, temporalUi: 8233, hostMetrics: 9464, ledgerMetrics: 9465, controlMetrics: 9466,
-  api: 7480,
+  api: 7480, apiMetrics: 9467,
 } as const;
 
 /** Created when the operator names no bridge; novacron-bridge.service has the same name. */

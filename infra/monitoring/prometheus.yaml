@@ -9,3 +9,5 @@ scrape_configs:
   - job_name: novacron
     static_configs:
       - targets: ['127.0.0.1:9464', '127.0.0.1:9465', '127.0.0.1:9466']
+      # The API server. Remove this after `init --no-api`.
+      - targets: ['127.0.0.1:9467']

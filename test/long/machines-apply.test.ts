@@ -81,9 +81,10 @@ describeWith('the cluster as files', [...missingForLab(), ...missingPrograms('pr
     expect(await type('novacron drift')).toMatch(/VM\/web +berlin +memory/);
     expect(await type('novacron apply site/')).toMatch(/held for --restart[^]*\[4\]$/);
     expect(vmms(1)).toEqual(before);
-    await type('sed -i \'1s/{/{"metrics": "127.0.0.1:9467",/\' /etc/novacron/api.json; systemctl restart novacron-api');
+    // The server compares as it starts, and then every ten minutes.
+    await type('systemctl restart novacron-api');
     // The shipped files, without their waits.
-    for (const name of ['prometheus', 'alerts', 'slo']) write(`${name}.yaml`, read(`infra/monitoring/${name}.yaml`).replaceAll('for: 30m', 'for: 1s').replace('9466', '9467'));
+    for (const name of ['prometheus', 'alerts', 'slo']) write(`${name}.yaml`, read(`infra/monitoring/${name}.yaml`).replaceAll('for: 30m', 'for: 1s'));
     const { namespace } = tier.machine(1);
     const prometheus = await tier.lab.start({ name: 'prometheus', namespace, ready: 'none', command: ['prometheus',
       `--config.file=${tier.media}/prometheus.yaml`, '--web.listen-address=127.0.0.1:9090', `--storage.tsdb.path=${tier.media}/tsdb`] });

@@ -10,6 +10,6 @@ export async function requireControlPorts({ host, founder }: Machine): Promise<v
     ...founder?.api ? [ports.web, ports.webTemporalUi] : []]);
   await requireFreePorts('127.0.0.1', [ports.ledgerMetrics, ports.controlMetrics,
     ...founder?.temporal === null ? [...serverPorts(ports.temporal), ports.temporalUi] : [],
-    ...founder?.api ? [ports.api] : []]);
+    ...founder?.api ? [ports.api, ports.apiMetrics] : []]);
   if (founder?.database) await requireDatabasePorts(host);
 }

@@ -81,7 +81,6 @@ describeWith('keys and chargeback on three control machines', missingForMachines
     await fails(h1, setPrice, /needs a currency/);
     await fails(h2, 'novacron budget set shpo 120', /shpo/);
     await succeeds(h1, `${setPrice} --currency EUR; novacron budget set shop 120`);
-    await h2.run(`sed -i '1a "metrics": "127.0.0.1:9467",' /etc/novacron/api.json; systemctl restart novacron-api`);
     await nextSample(h1);
     projectedCost = Number((await cost(h1)).projectedTotal);
     await chargedOnce(h3);
