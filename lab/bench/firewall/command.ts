@@ -4,6 +4,7 @@ import type { Command } from 'commander';
 import { CodedError } from '../../../contracts/failures.ts';
 import { probeAccelerator } from '../../../infra/doctor/accelerator.ts';
 import { quantile } from '../../../lib/quantile.ts';
+import { nowMs } from '../../client/gaps.ts';
 import { OutsideClient } from '../../client/outside-client.ts';
 import { runCommand } from '../../command.ts';
 import { commandIn } from '../../processes.ts';
@@ -51,10 +52,14 @@ async function migrate(stage: TenantStage, guest: Guest, run: number) {
     await client.startWriting();
     await sleep(200);
     await client.mark();
+    const orderedAtMs = nowMs();
     const { figures } = await stage.migrate(guest, lab.host(run % 2 === 0 ? 2 : 1));
     const { echo, connectionLost } = await client.report();
     if (connectionLost) throw new CodedError('internal', `${guest.name} has lost a connection`);
-    return { downtimeMs: figures.downtimeMs, gapMs: echo.gapMsMax };
+    return {
+      downtimeMs: figures.downtimeMs, gapMs: echo.gapMsMax, wholeMs: nowMs() - orderedAtMs,
+      gapBeganMs: (echo.gapMaxBeganMs ?? NaN) - orderedAtMs,
+    };
   } finally {
     await client.close();
   }
@@ -76,6 +81,13 @@ async function setUp(stage: TenantStage, flags: Flags): Promise<void> {
   }));
 }
 
+/** About 95 % confidence for the median, by the sign test. It needs six values or more. */
+function medianInterval(values: readonly number[]): number[] {
+  const sorted = values.toSorted((a, b) => a - b);
+  const outside = Math.max(0, Math.round(values.length / 2 - 0.98 * Math.sqrt(values.length)) - 1);
+  return [sorted.at(outside)!, sorted.at(-1 - outside)!];
+}
+
 /** `series` has the values without rules, and those with them. */
 function report(flags: Flags, figure: string, series: readonly number[][]): void {
   const rounded = (value: number): number => Number(value.toFixed(2));
@@ -84,10 +96,15 @@ function report(flags: Flags, figure: string, series: readonly number[][]): void
     return { count: values.length, min, median, max };
   });
   const [without, ruled] = [plain!.median, filtered!.median];
-  const change = figure.endsWith('Ms')
-    ? { addedMs: rounded(ruled - without) } : { ratio: rounded(ruled / without) };
+  const isTime = figure.endsWith('Ms');
+  const changes = series[0]!.map((value, run) =>
+    (isTime ? series[1]![run]! - value : series[1]![run]! / value));
+  const [median, interval] =
+    [rounded(quantile(changes, 0.5)), medianInterval(changes).map(rounded)];
+  const change = { [isTime ? 'addedMs' : 'ratio']: median, interval };
   openOutput(flags).line({ msg: 'summary', figure, rules: flags.rules, plain, filtered, ...change },
-    `${figure}: ${without} without rules, ${ruled} with ${flags.rules} (medians)`);
+    `${figure}: ${without} without rules, ${ruled} with ${flags.rules} (medians); in pairs, ${
+      isTime ? 'a difference' : 'a ratio'} of ${median} (${interval.join(' to ')})`);
 }
 
 async function measure(stage: TenantStage, flags: Flags): Promise<void> {
@@ -106,7 +123,7 @@ async function measure(stage: TenantStage, flags: Flags): Promise<void> {
     sendMiBs: await mebibytesPerSecond(stage, guest, sourcePort, flags.mebibytes),
   }));
   await inTurns((guest, run) => migrate(stage, guest, run));
-  for (const figure of ['receiveMiBs', 'sendMiBs', 'downtimeMs', 'gapMs']) {
+  for (const figure of ['receiveMiBs', 'sendMiBs', 'downtimeMs', 'gapMs', 'wholeMs']) {
     report(flags, figure, guests.map(({ name }) =>
       rows.flatMap((row) => (row.vm === name ? row[figure] ?? [] : [])).map(Number)));
   }
