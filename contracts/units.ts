@@ -138,3 +138,9 @@ export function formatMillis(value: number): string {
   if (seconds < 3_600) return `${Math.floor(seconds / 60)} min ${two(seconds % 60)} s`;
   return `${Math.floor(seconds / 3_600)} h ${two(Math.floor((seconds % 3_600) / 60))} min`;
 }
+
+/** For files: exact, unlike `formatBytes`. */
+export function sizeText(size: number): string {
+  const power = [4, 3, 2, 1].find((one) => size > 0 && size % 1024 ** one === 0) ?? 0;
+  return `${size / 1024 ** power}${['B', 'KiB', 'MiB', 'GiB', 'TiB'][power]}`;
+}

@@ -3,6 +3,7 @@ import { stringify } from 'yaml';
 import { hidden, secretPath } from '../../contracts/api/audit.ts';
 import type { FieldDifference } from '../../contracts/apply/report.ts';
 import { differences, isGroup, type SpecChange } from '../../contracts/guest/spec-versions.ts';
+import { sizeText } from '../../contracts/units.ts';
 import { canonicalJson } from '../../lib/canonical-json.ts';
 import { intervalText } from '../parse.ts';
 
@@ -25,12 +26,6 @@ export const statedDifferences = (
     || (from !== undefined && differences(key, read(key, from), read(key, to)).length === 0);
   return isSame ? [] : differences(key, from, to);
 });
-
-/** Exact, unlike `formatBytes`. */
-export function sizeText(bytes: number): string {
-  const power = [4, 3, 2, 1].find((one) => bytes > 0 && bytes % 1024 ** one === 0) ?? 0;
-  return `${bytes / 1024 ** power}${['B', 'KiB', 'MiB', 'GiB', 'TiB'][power]}`;
-}
 
 const timeKeys = new Set([
   'interval', 'timeout', 'startDelay', 'lossMax', 'rpo', 'rto', 'duration', 'recoverWithin',

@@ -4,8 +4,8 @@ import { z } from 'zod';
 import { templateName } from '../../contracts/api/project.ts';
 import { addProblem } from '../../contracts/input/problems.ts';
 import { diskBoot, diskSize, vmRequest } from '../../contracts/input/vm-request.ts';
+import { sizeText } from '../../contracts/units.ts';
 import { checksumField } from '../apply/kinds/image.ts';
-import { sizeText } from '../apply/values.ts';
 
 const { memory, vcpuCount, machineType, guestAgent, tpm, screen } = vmRequest.in.shape;
 const { firmware, cloudInitUserData } = diskBoot.shape;

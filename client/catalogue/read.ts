@@ -5,9 +5,10 @@ import type { TextFile } from '../../contracts/apply/report.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { checkInput } from '../../contracts/input/problems.ts';
 import { checksumPattern, imageUrl } from '../../contracts/status/inventory.ts';
+import { shownUrl } from '../../lib/download.ts';
 import { parseInputText } from '../../lib/input-file.ts';
 import { catalogueFile, type Entry } from './entry.ts';
-import { fetchTrustedText, shownUrl } from './trusted-text.ts';
+import { fetchTrustedText } from './trusted-text.ts';
 
 /** By name. Relative URLs start from `base`. Failure: input/invalid. */
 export function entriesOf(files: readonly TextFile[], base?: URL): Entry[] {

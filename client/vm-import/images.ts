@@ -9,7 +9,7 @@ import type { Ledger } from '../../contracts/ownership.ts';
 import { checksumPattern, imageNamePattern } from '../../contracts/status/inventory.ts';
 import { fileKey } from '../../contracts/vm-index/query.ts';
 import { flushDirectory } from '../../lib/atomic-file.ts';
-import { openDownload } from '../../lib/download.ts';
+import { downloadProblem, openDownload } from '../../lib/download.ts';
 import { findImageProblem } from '../../lib/image/damage.ts';
 import { readImageHeader } from '../../lib/image/header.ts';
 import type { ClientContext } from '../context.ts';
@@ -72,9 +72,7 @@ export async function listImagesIn(directories: readonly string[]): Promise<read
 /** Leaves out the URL's query, which may hold a token. */
 export function downloadFailure(url: URL, error: unknown): CodedError {
   if (error instanceof CodedError) return error;
-  const { message } = ((error as Error).cause ?? error) as Error;
-  return new CodedError('vm/image-refused',
-    `${url.origin}${url.pathname}: ${message.replace(/https?:\S+/g, 'the URL')}`);
+  return new CodedError('vm/image-refused', downloadProblem(url, error));
 }
 
 async function download(

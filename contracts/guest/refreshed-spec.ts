@@ -4,7 +4,7 @@
  */
 import { diskNameAt, nicNameAt, parseVmRequest } from '../input/vm-request.ts';
 import type { VmSpec } from '../runner.ts';
-import { gib, mib } from '../units.ts';
+import { sizeText } from '../units.ts';
 import { isEditable } from './edit.ts';
 import { differences } from './spec-versions.ts';
 
@@ -27,9 +27,6 @@ const defaultNames = { disks: diskNameAt, nics: nicNameAt };
 /** No edit changes them. A restore or encryption may, and nothing could change them back. */
 const storageField = /^disks\.\w+\.(format|sourceImage|volume)$/;
 const sizeField = /^(memory|disks\.\w+\.size)$/;
-
-const sizeText = (size: number): string | number =>
-  (size % gib === 0 ? `${size / gib}GiB` : size % mib === 0 ? `${size / mib}MiB` : size);
 
 /** An empty list or placement is stored as an absent key; an empty firewall blocks traffic. */
 const stored = (path: string, value: unknown): unknown =>

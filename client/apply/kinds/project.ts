@@ -3,11 +3,12 @@ import { projectName } from '../../../contracts/api/access.ts';
 import { amounts } from '../../../contracts/api/project.ts';
 import { openNetwork, type ProjectNetwork } from '../../../contracts/firewall/rules.ts';
 import { sizeField } from '../../../contracts/input/fields.ts';
+import { sizeText } from '../../../contracts/units.ts';
 import { pickFields } from '../../input/field.ts';
 import { readRecords } from '../../ledger/records.ts';
 import { createProject, setProject } from '../../operations/projects.ts';
 import { anyField, bodyOf, defineKind, documentOf, held, shapeOf, type Step } from '../kind.ts';
-import { plain, sizeText, statedDifferences, type Group } from '../values.ts';
+import { plain, statedDifferences, type Group } from '../values.ts';
 
 const size = sizeField({ example: '64GiB' });
 const schema = documentOf('Project', projectName, {

@@ -4,9 +4,10 @@ import { defaultPolicy } from '../../../contracts/migration.ts';
 import type { MigrateVmInput, MigrationPolicy } from '../../../contracts/migration.ts';
 import { anyHost } from '../../../contracts/placement/advice.ts';
 import { rebalanceDefaults } from '../../../contracts/placement/rebalance.ts';
+import { sizeText } from '../../../contracts/units.ts';
 import { intervalText, listOf } from '../../parse.ts';
 import type { ScheduledAction } from '../../scheduled-actions.ts';
-import { sizeText, withTimeUnits, type Group } from '../values.ts';
+import { withTimeUnits, type Group } from '../values.ts';
 
 const rateText = (rate: number): string => (rate === 0 ? 'none'
   : rate % 1e6 === 0 ? `${rate / 1e6}MB/s` : `${sizeText(rate)}/s`);

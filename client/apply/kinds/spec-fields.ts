@@ -6,11 +6,10 @@ import { fieldsWithImages, imagePath } from '../../../contracts/input/vm-request
 import type { vmRequest, VmRequest } from '../../../contracts/input/vm-request.ts';
 import type { VmSpec } from '../../../contracts/runner.ts';
 import { imageUpload } from '../../../contracts/status/inventory.ts';
+import { sizeText } from '../../../contracts/units.ts';
 import { readImages } from '../../host-status/inventory.ts';
 import type { Cluster } from '../cluster.ts';
-import {
-  byName, mapTexts, plain, sizeText, without, withTimeUnits, type Group,
-} from '../values.ts';
+import { byName, mapTexts, plain, without, withTimeUnits, type Group } from '../values.ts';
 
 export type WrittenSpec = z.output<typeof vmRequest.in>;
 

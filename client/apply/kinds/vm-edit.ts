@@ -4,8 +4,9 @@ import { editedRequest, editObstacle, isEditable } from '../../../contracts/gues
 import { restartReasons, specDifferences } from '../../../contracts/guest/spec-versions.ts';
 import { diskNameAt, nicNameAt, parseVmRequest } from '../../../contracts/input/vm-request.ts';
 import type { DiskSpec, VmSpec } from '../../../contracts/runner.ts';
+import { sizeText } from '../../../contracts/units.ts';
 import { held, type Plan, type Step, type Wanted } from '../kind.ts';
-import { plain, sizeText, type Difference, type Group } from '../values.ts';
+import { plain, type Difference, type Group } from '../values.ts';
 import { specOf, type VmDocument } from './vm-document.ts';
 
 /** They have had their effect once the VM exists. */
