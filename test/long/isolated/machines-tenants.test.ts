@@ -39,7 +39,7 @@ describeInLab('tenants on installed machines', () => {
     await type(`vm create web --image ${image} --memory 192M --encrypted --host h1`);
     expect(await type('vm show web')).toContain('encrypted');
     await untilRedis(1, `SET marker ${marker}`, '+OK\r\n+OK');
-    await type('migrate web --to h2');
+    await type('migrate web --to h2 --downtime-budget 5s --watch');
     const key = await h2.run(`cat ${vms}/web/vault/key`);
     await h2.reboot();
     await untilRedis(1, 'GET marker', marker);
@@ -90,7 +90,7 @@ describeInLab('tenants on installed machines', () => {
     await type('vm edit db cpuLimit=1.5 cpuWeight=50');
     const limits = await limitsOn(h1);
     expect(limits).toMatch(/^CPUQuotaPerSecUSec=1\.50*s\nCPUWeight=50/);
-    await type('migrate db --to h2');
+    await type('migrate db --to h2 --downtime-budget 5s --watch');
     expect(await limitsOn(h2)).toBe(limits);
   }, testMsMax);
 
