@@ -3,7 +3,9 @@
  * processes away, then namespaces, then directories, then the record. What runs in it is composed
  * elsewhere (compose.ts, bench/, tests).
  */
-import { existsSync, mkdirSync, readFileSync, rmSync, rmdirSync, writeFileSync } from 'node:fs';
+import {
+  cpSync, existsSync, mkdirSync, readFileSync, rmSync, rmdirSync, writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { CodedError } from '../contracts/failures.ts';
 import { mountGuestMemory } from '../lib/memory-mount.ts';
@@ -21,6 +23,9 @@ import type { LabState } from './state.ts';
 
 /** How long processes may take to end by themselves when a lab goes. */
 const lowerGraceMs = 3_000;
+
+/** A folder that gets a copy of each lab's logs as the lab ends. */
+export const keptLogsFolder = process.env['NOVACRON_LOGS'] || null;
 
 /** Where a lab keeps its things. */
 export interface LabDirectories {
@@ -198,7 +203,14 @@ export class Lab {
   /** Removes everything that the lab has made. */
   async lower(): Promise<void> {
     this.#isGoing = true;
-    await lowerLab(this.id);
+    const logs = join(this.directories.data, 'logs');
+    try {
+      if (keptLogsFolder !== null && existsSync(logs)) {
+        cpSync(logs, join(keptLogsFolder, this.id), { recursive: true });
+      }
+    } finally {
+      await lowerLab(this.id);
+    }
   }
 
   #refuseWhenGoing(): void {

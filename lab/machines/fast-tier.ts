@@ -1,5 +1,5 @@
 /** The fast tier: a lab whose hosts are Debian machines under real systemd. */
-import { mkdirSync, readFileSync, statSync } from 'node:fs';
+import { mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { CodedError } from '../../contracts/failures.ts';
 import { pollUntil } from '../../lib/poll.ts';
@@ -7,7 +7,7 @@ import { OutsideClient } from '../client/outside-client.ts';
 import { buildBootDisk } from '../cloud/guest/disk.ts';
 import { runCommand } from '../command.ts';
 import { vmmsBelow } from '../faults/watch.ts';
-import { Lab } from '../lab.ts';
+import { keptLogsFolder, Lab } from '../lab.ts';
 import { startDhcpServer } from './dhcp.ts';
 import { installedLayers } from './installation.ts';
 import { Machine } from './machine.ts';
@@ -128,6 +128,11 @@ export class FastTier {
 
   /** Removes the machines and all their data. */
   async lower(): Promise<void> {
+    if (keptLogsFolder !== null) {
+      await Promise.allSettled(this.machines.filter(({ isOn }) => isOn).map(async (machine) =>
+        writeFileSync(this.lab.logPath(`journal-${machine.name}`),
+          await machine.run('journalctl --no-pager --output=short-precise'))));
+    }
     await Promise.all(this.machines.map((machine) => machine.cutPower()));
     await this.lab.lower();
   }

@@ -1,5 +1,4 @@
 /** A site with a repository whose hosts can probe their guests, and the faults of incidents. */
-import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { readIncidents } from '../../../client/incidents/records.ts';
 import { CodedError } from '../../../contracts/failures.ts';
@@ -146,10 +145,7 @@ export class IncidentStage {
     return async () => void await nft('delete table inet site\n');
   }
 
-  /** NOVACRON_LOGS names a folder that gets a copy of the processes' logs. */
   async lower(): Promise<void> {
-    const kept = process.env['NOVACRON_LOGS'];
-    if (kept) cpSync(join(this.lab.directories.data, 'logs'), kept, { recursive: true });
     await Promise.all(this.#clients.map((client) => client.close()));
     await this.#composed?.site.ledger.close();
     await this.#store?.stop();

@@ -1,5 +1,5 @@
 /** Two hosts, an API server and BIND, and the images of a small web server. */
-import { cpSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { connect } from '../../../client/index.ts';
 import { CodedError } from '../../../contracts/failures.ts';
@@ -91,10 +91,7 @@ export async function composePoolStage(
       const qmp = await QmpClient.connect({ socketPath: observerSocketOf(lab, host, vmName(vm)) });
       await qmp.execute('inject-nmi').finally(() => qmp.close());
     },
-    /** NOVACRON_LOGS names a folder that gets a copy of the processes' logs. */
     async close(): Promise<void> {
-      const kept = process.env['NOVACRON_LOGS'];
-      if (kept) cpSync(join(data, 'logs'), kept, { recursive: true });
       await Promise.all([client.close(), ledger.close(), dns.stop()]);
     },
   };

@@ -1,6 +1,4 @@
 /** Two hosts with an API server, and small guests that run the lab's shell commands. */
-import { cpSync } from 'node:fs';
-import { join } from 'node:path';
 import { connect } from '../../../client/index.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import { vmName } from '../../../contracts/identity.ts';
@@ -103,10 +101,7 @@ export class TenantStage {
     await this.lab.start(runner.spec);
   }
 
-  /** NOVACRON_LOGS names a folder that gets a copy of the processes' logs. */
   async close(): Promise<void> {
-    const kept = process.env['NOVACRON_LOGS'];
-    if (kept) cpSync(join(this.lab.directories.data, 'logs'), kept, { recursive: true });
     await Promise.all([this.client.close(), this.site.ledger.close()]);
   }
 }
