@@ -9,15 +9,17 @@ import { describeInLab } from '../../support/lab-needs.ts';
 
 const patiently = { timeout: 300_000, interval: 1_000 };
 const testMsMax = 900_000;
+const image = '/var/lib/novacron/images/small.qcow2';
 const vms = '/var/lib/novacron/vms';
 
 describeInLab('tenants on installed machines', () => {
-  let tier: FastTier, h1: Machine, h2: Machine, image: string;
+  let tier: FastTier, h1: Machine, h2: Machine;
   beforeAll(async () => {
     tier = await FastTier.raise({ machineCount: 2 });
     [h1, h2] = [tier.machine(1), tier.machine(2)];
     await tier.formCluster();
-    image = await tier.placeSmallGuest();
+    const placed = await tier.placeSmallGuest();
+    for (const machine of tier.machines) await machine.run(`cp ${placed} ${image}`);
   }, 1_800_000);
   afterAll(() => tier?.lower());
 
@@ -47,7 +49,7 @@ describeInLab('tenants on installed machines', () => {
     expect(await refusal('vm edit web encrypted=false --restart')).toContain('is encrypted, and stays so');
 
     // The files of a VM whose deletion did not reach its host.
-    await type('vm stop web');
+    await type('vm stop web --grace 0');
     await h2.run(`cp -a ${vms}/web /root/web`);
     await type('vm delete web --yes');
     await h2.run(`mv /root/web ${vms}/web`);
@@ -62,13 +64,11 @@ describeInLab('tenants on installed machines', () => {
   }, testMsMax);
 
   it('isolates a project, opens a port, and explains both', async () => {
-    const { nics: [{ segment }], disks: [{ sourceImage }] } = JSON.parse(await h2.run(`cat ${vms}/web/spec.json`)) as
-      { nics: [{ segment: string }]; disks: [{ sourceImage: string }] };
-    await h1.run(`echo '{name: db, memory: 192M, disks: [{sourceImage: ${sourceImage}}]}' >small.yaml
-      echo '{name: db, project: shop, firewall: {}, memory: 192M, disks: [{sourceImage: ${sourceImage}}]}' >db.yaml`);
+    await h1.run(`echo '{name: db, memory: 192M, disks: [{sourceImage: ${image}}]}' >small.yaml
+      echo '{name: db, project: shop, firewall: {}, memory: 192M, disks: [{sourceImage: ${image}}]}' >db.yaml`);
     await type('template set small small.yaml');
-    await type(`project create shop --ranges 198.18.1.96/27,198.18.1.128/25,2001:db8:0:1::/80 --segments ${segment} --templates small`);
-    expect(await refusal(`project create bank --ranges 198.18.1.96/28 --segments ${segment}`)).toContain('shop');
+    await type(`project create shop --ranges 198.18.1.96/27,198.18.1.128/25,2001:db8:0:1::/80 --segments default --templates small`);
+    expect(await refusal(`project create bank --ranges 198.18.1.96/28 --segments default`)).toContain('shop');
     await type('vm create --spec db.yaml --host h1');
     await type("firewall set admin --allow 'tcp 22 from 198.51.100.0/24' --allow 'icmp from any'");
     await type("firewall set database --allow 'tcp 6379 from 198.18.1.2'");
