@@ -54,7 +54,9 @@ export async function applyTexts(
 ): Promise<CommandResult> {
   const plan = await diffFiles.run(context, input);
   context.warn?.(plan.warnings);
-  if (plan.changes.length > 0) tell(context, [...planLines(plan), '']);
+  // With nothing to do, the result repeats the plan's summary.
+  const hasWork = plan.changes.some(({ state }) => state === 'planned');
+  tell(context, hasWork ? [...planLines(plan), ''] : planLines(plan).slice(0, -1));
   if (!yes && plan.changes.some(({ state, action, deletedDisks }) =>
     state === 'planned' && (action === 'delete' || deletedDisks !== undefined))) {
     throw new CodedError('input/invalid', 'this deletes what the plan lists; add --yes');
