@@ -34,6 +34,18 @@ const foreignFormats: readonly (readonly [RegExp, string])[] = [
 const invalid = (file: string, problem: string, cause?: unknown): CodedError =>
   new CodedError('input/invalid', `${file}: ${problem}`, cause);
 
+/** Standard input does not block once any module has touched `process.stdin`. */
+function readWhenReady(descriptor: number, buffer: Buffer): number {
+  for (;;) {
+    try {
+      return readSync(descriptor, buffer);
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== 'EAGAIN') throw error;
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10);
+    }
+  }
+}
+
 /** Reads one byte past the limit, so that pipes and devices are bounded as well. */
 function readBounded(file: string, bytesMax: number): Buffer {
   const buffer = Buffer.allocUnsafe(bytesMax + 1);
@@ -42,7 +54,7 @@ function readBounded(file: string, bytesMax: number): Buffer {
   try {
     let length = 0;
     for (let count = 1; count > 0 && length < buffer.length; length += count) {
-      count = readSync(descriptor, buffer, length, buffer.length - length, null);
+      count = readWhenReady(descriptor, buffer.subarray(length));
     }
     return buffer.subarray(0, length);
   } finally {
