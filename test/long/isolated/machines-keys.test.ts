@@ -38,7 +38,7 @@ describeWith('keys and chargeback on three control machines', missingForMachines
   const followed = (leader: Machine) => expect.poll(() => tier.machines.map(rootsOn), patiently).toEqual(tier.machines.map(() => rootsOn(leader)));
   const cost = async (machine: Machine): Promise<CostReport> => JSON.parse(await machine.run(
     'curl -fsS -H "Authorization: Bearer $(cat)" http://127.0.0.1:7480/v1/reports/chargeback?by=vm', token));
-  const migrate = (to: Machine) => to.run(`novacron migrate web --to ${to.name} --downtime-budget 5s --watch`);
+  const migrate = (to: Machine) => h1.run(`novacron migrate web --to ${to.name} --downtime-budget 5s --watch`);
   const certify = (machine: Machine, days: number) => succeeds(machine, `cd /media; ${authority} request >request.pem
     openssl x509 -req -in request.pem -CA corporate.pem -CAkey corporate.key -days ${days} -copy_extensions copy -out signed.pem
     ${authority} certify signed.pem`);
