@@ -84,6 +84,7 @@ function Machine({ spec }: Props) {
         'vCPUs': spec.vcpuCount, 'Memory': sizeText(spec.memoryBytes), 'CPU model': spec.cpuModel,
         'CPU limit': spec.cpuLimit, 'CPU weight': spec.cpuWeight, 'Machine type': spec.machineType,
         'Boots by': spec.boot.kind === 'disk' ? spec.boot.firmware.toUpperCase() : 'Kernel',
+        'Files on hosts': spec.encrypted ? 'Encrypted' : null,
         'Devices': keys.flatMap((key) => (spec[key] ? switches[key] : [])).join(', ') || null,
       }} />
     </Card>
