@@ -17,6 +17,9 @@ export function endsWithin(work: Promise<unknown>, timeoutMs: number): Promise<b
   return Promise.race([work.then(() => true), late.promise]).finally(() => clearTimeout(timer));
 }
 
+/** The database often starts after its clients, and `catchUp` does not retry. */
+const retryMs = 5_000;
+
 interface Parts {
   readonly dir: string;
   /** For the log, such as "the audit log". */
@@ -30,14 +33,17 @@ export class Follower {
   /** Why the last round failed. */
   problem: string | null = null;
   readonly #parts: Parts;
-  readonly #timer: NodeJS.Timeout;
+  readonly #timers: readonly NodeJS.Timeout[];
   #last: Promise<void> = Promise.resolve();
   #isQueued = false;
   #isStopped = false;
 
   constructor(parts: Parts) {
     this.#parts = parts;
-    this.#timer = setInterval(() => void this.#next(), parts.everyMs).unref();
+    this.#timers = [
+      setInterval(() => void this.#next(), parts.everyMs).unref(),
+      setInterval(() => { if (this.problem !== null) void this.#next(); }, retryMs).unref(),
+    ];
     void this.#next();
   }
 
@@ -49,7 +55,7 @@ export class Follower {
   /** Returns when the current round has ended. */
   stop(): Promise<void> {
     this.#isStopped = true;
-    clearInterval(this.#timer);
+    for (const timer of this.#timers) clearInterval(timer);
     return this.#last;
   }
 
