@@ -14,7 +14,7 @@ import { FaultRun } from '../../lab/faults/run.ts';
 import { resultsFile } from '../../lab/installed-files.ts';
 import { pickCell, soakCells } from '../../lab/soak/soak.ts';
 import { randomFrom } from '../ownership/crash-trials.ts';
-import { commandOf, installRelease } from '../support/earlier-build.ts';
+import { installRelease, releasedRunner } from '../support/earlier-build.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 
 const seed = Number(process.env['NOVACRON_SEED'] ?? randomInt(2 ** 31));
@@ -26,7 +26,7 @@ async function downgradeSecondHost({ lab }: Cluster) {
   const runner = lab.started('host-h2');
   const release = await installRelease(join(lab.directories.data, 'release'));
   await runner.stop();
-  await lab.start({ ...runner.spec, command: commandOf(runner.spec.command, release) });
+  await lab.start(await releasedRunner(runner.spec, release));
 }
 
 describeInLab(`migrations in a row, seed ${seed}`, () => {

@@ -11,7 +11,7 @@ import { mib } from '../../contracts/units.ts';
 import { runCommand } from '../../lab/command.ts';
 import { hostStateDirectory } from '../../lab/compose.ts';
 import { diskPath, vmPaths } from '../../runners/hypervisor/vm-directory.ts';
-import { commandOf, installRelease } from '../support/earlier-build.ts';
+import { installRelease, releasedRunner } from '../support/earlier-build.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { completed, MoveStage, stageMsMax } from '../support/move-stage.ts';
 
@@ -108,7 +108,7 @@ describeInLab('stopped VMs and removed hosts', () => {
     const release = await installRelease(join(stage.lab.directories.data, 'release'));
     const runner = stage.process('host-h2');
     await runner.kill();
-    const released = await stage.lab.start({ ...runner.spec, command: commandOf(runner.spec.command, release) });
+    const released = await stage.lab.start(await releasedRunner(runner.spec, release));
     expect(await wireBytesTo(1)).toBeGreaterThan(64 * mib);
     expect(await wireBytesTo(2)).toBeGreaterThan(64 * mib);
     await released.kill();

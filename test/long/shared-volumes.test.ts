@@ -10,7 +10,7 @@ import { mib } from '../../contracts/units.ts';
 import { hostStateDirectory } from '../../lab/compose.ts';
 import { volumeProcesses } from '../../lab/volumes.ts';
 import { diskPath, vmPaths, type VmPaths } from '../../runners/hypervisor/vm-directory.ts';
-import { commandOf, installRelease } from '../support/earlier-build.ts';
+import { installRelease, releasedRunner } from '../support/earlier-build.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { lightLoad, MoveStage, stageMsMax, until } from '../support/move-stage.ts';
 import type { StageGuest } from '../support/move-stage.ts';
@@ -104,7 +104,7 @@ describeInLab('a shared volume', () => {
     const release = await installRelease(join(stage.lab.directories.data, 'release'));
     const runner = stage.process(`host-${(await guest.otherHost()).name}`);
     await runner.kill();
-    await stage.lab.start({ ...runner.spec, command: commandOf(runner.spec.command, release) });
+    await stage.lab.start(await releasedRunner(runner.spec, release));
     for (const epoch of [4, 5]) {
       const { figures } = await guest.moveAndExpect({ load });
       expect(gateLog()).toContain(`permit/1 sharer ${epoch} 0 ${(await guest.host()).name} - `);

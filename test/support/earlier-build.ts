@@ -5,6 +5,7 @@
 import { cp, mkdir, readFile, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { runCommand } from '../../lab/command.ts';
+import type { ProcessSpec } from '../../lab/processes.ts';
 import { installationRoot } from '../../lib/installation.ts';
 
 const copied = ['contracts', 'placement', 'lib', 'client', 'activities', 'runners', 'workflows',
@@ -63,3 +64,12 @@ export const commandOf = (command: readonly string[], folder: string): readonly 
     const at = word.indexOf('/runners/');
     return at < 0 ? word : join(folder, word.slice(at));
   });
+
+/** A lab's host runner as release 0.2.0, which refuses the configuration keys that came later. */
+export async function releasedRunner(spec: ProcessSpec, release: string): Promise<ProcessSpec> {
+  const at = spec.command.indexOf('--config') + 1;
+  const { libvirtRoot: _, ...known } = JSON.parse(await readFile(spec.command[at]!, 'utf8'));
+  const path = spec.command[at]!.replace(/json$/, 'released.json');
+  await writeFile(path, JSON.stringify(known));
+  return { ...spec, command: commandOf(spec.command, release).with(at, path) };
+}

@@ -10,6 +10,7 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { meetGuest } from '../../../lab/bench/measure.ts';
 import { installationRoot } from '../../../lib/installation.ts';
 import { guestAddress, raiseTourLab, runCli, type TourLab } from '../../compat/tour-lab.ts';
+import { releasedRunner } from '../../support/earlier-build.ts';
 import { attempt, succeed, tool } from '../../support/integration-tools.ts';
 import { describeInLab } from '../../support/lab-needs.ts';
 import { unpackRelease } from '../../support/released-source.ts';
@@ -57,8 +58,7 @@ describeInLab('the programs of release 0.2.0', () => {
     stage = await raiseTourLab(installationRoot);
     const runner = stage.lab.started('host-h2');
     await runner.stop();
-    await stage.lab.start({ ...runner.spec, command: [process.execPath, join(release, 'runners/host/main.ts'),
-      '--config', join(stage.lab.directories.data, 'host-h2.json')] });
+    await stage.lab.start(await releasedRunner(runner.spec, release));
   });
   beforeAll(async () => {
     await novacron(release, 'vm create --spec db.json --host h2');
