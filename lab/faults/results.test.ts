@@ -19,6 +19,10 @@ const chosen = cellsOf({ victims: ['ledger', 'target-vmm'], phases: ['target/con
 describe('results', () => {
   const folder = mkdtempSync(join(tmpdir(), 'novacron-results-'));
   afterAll(() => rmSync(folder, { recursive: true }));
+  it('count a violation in the migration without a fault', () => {
+    const line = lineOf({ ...record, cell: null, runningCopiesMax: 2, violations: ['2 copies ran at once'] }, of);
+    expect(summarise([line], { ...of, chosen })).toMatchObject({ worst: { runningCopiesMax: 2 }, violations: [{ what: line.violations }] });
+  });
   it('are read back for their commit, a torn line is passed over', () => {
     const path = join(folder, 'deeper/runs.jsonl');
     const results = new Results(path);

@@ -163,14 +163,15 @@ export function summarise(
     },
     outcomes,
     worst: {
-      runningCopiesMax: largest(runs.map((line) => line.runningCopiesMax)) ?? 0,
-      effectiveMax: largest(runs.map(({ effectiveMax }) => effectiveMax)) ?? 0,
-      lostWrites: runs.reduce((sum, { lostWrites }) => sum + (lostWrites ?? 0), 0),
+      runningCopiesMax: largest(lines.map((line) => line.runningCopiesMax)) ?? 0,
+      effectiveMax: largest(lines.map(({ effectiveMax }) => effectiveMax)) ?? 0,
+      lostWrites: lines.reduce((sum, { lostWrites }) => sum + (lostWrites ?? 0), 0),
       recoveredMs: largest(recovered), bytesSentAgain: largest(again),
     },
     median: { recoveredMs: medianOfKnown(recovered), bytesSentAgain: medianOfKnown(again) },
     medianPartsMs: medianParts(runs),
-    violations: runs.filter(({ violations }) => violations.length > 0)
+    // Also of the migration without a fault.
+    violations: lines.filter(({ violations }) => violations.length > 0)
       .map((line) => ({ cell: nameOfCell(line), what: line.violations })),
   };
 }
