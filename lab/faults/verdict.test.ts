@@ -5,7 +5,8 @@ import { contradictionOf } from './recovery.ts';
 import { cutRules } from './inject/power.ts';
 import { begunAgain, judge, seenAtOnce } from './verdict.ts';
 import type { Evidence, Sighting } from './verdict.ts';
-import { hasRun, isExiting, portOfLine } from './watch.ts';
+import { hasRun, isExiting } from './vcpu-sightings.ts';
+import { portOfLine } from './watch.ts';
 
 const seen = (text: string): Sighting[] =>
   text.split('').flatMap((who, at) => (who === '.' ? [] : [{ who, after: at, by: at }]));

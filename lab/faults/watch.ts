@@ -18,31 +18,17 @@ import { vmBridge } from '../network/plan.ts';
 import type { LabHost } from '../network/plan.ts';
 import { commandIn, labVariable, processesNaming } from '../processes.ts';
 import { startTicksOf } from '../state.ts';
+import { isVcpu, vcpuNs, VcpuSightings } from './vcpu-sightings.ts';
 import { begunAgain, seenAtOnce } from './verdict.ts';
 import type { Sighting } from './verdict.ts';
 
 const pollEveryMs = 50;
 /** All of the machine's processes are gone through; a host's own word of its VMM comes sooner. */
 const searchEveryMs = 500;
-/** vCPUs that use less of a look do what the VMM asks of them while they stand, ns. */
-const runningNsMin = 2_000_000;
-/** Making the thread of a vCPU that never runs takes 1.3 ms on a quiet machine, ns. */
-const madeNsMax = 5_000_000;
 /** Requests a second to everybody: one a process, so as many processes. */
 const askerCount = 3;
 /** A run ends long before; busybox wants a number. */
 const askSecondsMax = 600;
-
-/** PF_EXITING of the kernel: the thread is on its way out and runs nothing of its program again. */
-const exitingFlag = 0x4;
-
-/** Whether a line of /proc/…/stat is of a thread that is being ended. Pure. */
-export const isExiting = (stat: string): boolean =>
-  (Number(stat.slice(stat.lastIndexOf(')') + 2).split(' ')[6]) & exitingFlag) !== 0;
-
-/** Whether a thread of a process is a vCPU, by the name that QEMU gives it. */
-const isVcpu = (pid: number, thread: string): boolean =>
-  /^CPU \d+\//.test(readFileSync(`/proc/${pid}/task/${thread}/comm`, 'utf8'));
 
 /** VMMs that were started with something below a VM's directory: more than one is a rest. */
 export const vmmsBelow = (directory: string): number[] =>
@@ -53,28 +39,6 @@ export const vmmsBelow = (directory: string): number[] =>
       return false;
     }
   });
-
-/**
- * CPU time of the vCPU threads of a process so far, ns; null when it is gone, or going: one that is
- * killed gives back its memory in the time of its last thread, which may be a vCPU.
- */
-export function vcpuNs(pid: number): number | null {
-  try {
-    return readdirSync(`/proc/${pid}/task`).reduce<number | null>((sum, thread) => {
-      const of = (file: string): string =>
-        readFileSync(`/proc/${pid}/task/${thread}/${file}`, 'utf8');
-      if (sum === null || !isVcpu(pid, thread)) return sum;
-      const [used] = of('schedstat').split(' ');
-      return isExiting(of('stat')) ? null : sum + Number(used);
-    }, 0);
-  } catch {
-    return null;
-  }
-}
-
-/** Whether vCPUs ran between two looks at their CPU time, ns. Pure. */
-export const hasRun = (before: number, now: number): boolean =>
-  now > madeNsMax && now - before >= runningNsMin;
 
 /** Port from a line of the switch's forwarding table about `macAddress`; null for another. Pure. */
 export function portOfLine(line: string, macAddress: string): string | null {
@@ -104,10 +68,8 @@ export interface Copies {
 /** One watch; it ends with `end`. */
 export class Watch {
   readonly #of: WatchedVm;
-  readonly #running: Sighting[] = [];
+  readonly #running = new VcpuSightings(vcpuNs);
   readonly #speaking: Sighting[] = [];
-  /** CPU time when each was last looked at, and when that began. */
-  readonly #used = new Map<string, { readonly ns: number; readonly atMs: number }>();
   /** Those seen so far, and their hosts. */
   readonly #vmms = new Map<number, string>();
   #searchedAtMs = -Infinity;
@@ -141,7 +103,8 @@ export class Watch {
     clearInterval(this.#timer);
     for (const child of this.#children) child.kill('SIGKILL');
     const speaking = backAt === null ? this.#speaking : begunAgain(this.#speaking, backAt);
-    return { vcpuRunningMax: seenAtOnce(this.#running), effectiveMax: seenAtOnce(speaking) };
+    const vcpuRunningMax = seenAtOnce(this.#running.sightings);
+    return { vcpuRunningMax, effectiveMax: seenAtOnce(speaking) };
   }
 
   #findVmms(): void {
@@ -161,18 +124,7 @@ export class Watch {
   #lookAtVmms(): void {
     this.#findVmms();
     for (const [pid, host] of this.#vmms) {
-      const who = `${host}/${pid}`;
-      const atMs = performance.now();
-      const ns = vcpuNs(pid);
-      const before = this.#used.get(who);
-      if (ns === null) {
-        this.#vmms.delete(pid);
-        continue;
-      }
-      this.#used.set(who, { ns, atMs });
-      if (before !== undefined && hasRun(before.ns, ns)) {
-        this.#running.push({ who, after: before.atMs, by: performance.now() });
-      }
+      if (!this.#running.look(`${host}/${pid}`, pid)) this.#vmms.delete(pid);
     }
   }
 

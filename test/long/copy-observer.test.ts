@@ -1,0 +1,76 @@
+/**
+ * The observer that counts running copies by their vCPUs' CPU time, against real QEMUs whose state
+ * is known. Its mutant also counts a dying QEMU, which frees its memory in whichever thread is last.
+ */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterAll, expect, it, onTestFinished } from 'vitest';
+import { runCommand } from '../../lab/command.ts';
+import { seenAtOnce } from '../../lab/faults/verdict.ts';
+import { VcpuSightings, vcpuNs } from '../../lab/faults/vcpu-sightings.ts';
+import { scriptPath } from '../../lib/installation.ts';
+import { describeInLab } from '../support/lab-needs.ts';
+
+const folder = mkdtempSync(join(tmpdir(), 'novacron-observer-'));
+const firmware = join(folder, 'loop.bin');
+// Each pair of bytes jumps to itself.
+writeFileSync(firmware, Buffer.alloc(1 << 16, Buffer.from([0xeb, 0xfe])));
+afterAll(() => rmSync(folder, { recursive: true }));
+
+function withDyingThreads(pid: number): number | null {
+  const read = (thread: string, file: string) => readFileSync(`/proc/${pid}/task/${thread}/${file}`, 'utf8');
+  try {
+    return readdirSync(`/proc/${pid}/task`).filter((thread) => read(thread, 'comm').startsWith('CPU '))
+      .reduce((sum, thread) => sum + parseInt(read(thread, 'schedstat')), 0);
+  } catch {
+    return null;
+  }
+}
+
+describeInLab('the observer of running copies', () => {
+  it('sees a second QEMU only while it runs, and its mutant also as it dies', async () => {
+    const [real, mutant] = [new VcpuSightings(vcpuNs), new VcpuSightings(withDyingThreads)];
+    const pids = new Set<number>();
+    const timer = setInterval(() => { for (const pid of pids) for (const one of [real, mutant]) one.look(String(pid), pid); }, 50);
+    onTestFinished(() => clearInterval(timer));
+    async function paused(size: string) {
+      const child = spawn('qemu-system-x86_64', ['-name', 'copy,debug-threads=on', '-nodefaults', '-display', 'none', '-S', '-smp', '2',
+        '-accel', 'tcg,thread=multi', '-bios', firmware, '-monitor', 'stdio', '-machine', 'pc,memory-backend=ram',
+        '-m', size, '-object', `memory-backend-memfd,id=ram,size=${size},prealloc=on`]);
+      onTestFinished(() => void child.kill('SIGKILL'));
+      pids.add(child.pid!);
+      let said = '';
+      child.stdout.on('data', (text) => { said += text; });
+      child.stdin.write('info status\n');
+      await expect.poll(() => said, { timeout: 120_000 }).toContain('paused');
+      return child;
+    }
+
+    (await paused('16M')).stdin.write('cont\n');
+    let kills = 0;
+    for (; kills < 10 || (seenAtOnce(mutant.sightings) < 2 && kills < 300); kills += 1) {
+      const child = await paused('512M');
+      await sleep(100);
+      child.kill('SIGKILL');
+      await once(child, 'exit');
+    }
+    await sleep(200);
+    console.info(`of ${kills} killed QEMUs that never ran, the mutant saw ${new Set(mutant.sightings.map(({ who }) => who)).size - 1} run`);
+    expect(seenAtOnce(mutant.sightings)).toBeGreaterThan(1);
+    expect(seenAtOnce(real.sightings)).toBe(1);
+
+    (await paused('16M')).stdin.write('cont\n');
+    await expect.poll(() => seenAtOnce(real.sightings), { timeout: 60_000 }).toBe(2);
+  });
+
+  it('sees both copies in a campaign, if a host holds its lease for twice its time', async () => {
+    const text = await runCommand([process.execPath, scriptPath('lab/faults/main.ts'), '--json', '--out', join(folder, 'results.jsonl'),
+      '--cell', 'source-host lease-slow-50% at target/prepare/before'], { timeoutMs: 480_000 });
+    expect(text.trim().split('\n').slice(0, 2).map((line) => JSON.parse(line)))
+      .toMatchObject([{ fault: '-', vcpuRunningMax: 1 }, { vcpuRunningMax: 2, effectiveMax: 1 }]);
+  });
+});
