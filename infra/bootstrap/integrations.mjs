@@ -191,6 +191,17 @@ const examplesStep = {
 const tofuStep = toolStep('tofu', ['opentofu=1.11.5', 'kubernetes-server=1.34.3',
   'kubernetes-client=1.34.3', 'etcd=3.4.16', 'crane=0.21.6'], fromCondaForge);
 
+/** `cargo metadata` also needs the crates that only tests use. */
+const cratesStep = {
+  name: 'all crates', after: ['system packages'],
+  run: async (context) => {
+    for (const folder of ['native', 'native/function']) {
+      await runProgram('cargo', ['fetch', '--locked', '--target', 'host-tuple'],
+        inFolder(folder, context));
+    }
+  },
+};
+
 /** The parts and programs of the tests that `filters` select. */
 export const integrationTestSteps = (filters) => [...new Set([
   [['integrations', 'deployment'], [...stepsOfParts(Object.keys(parts)), examplesStep, tofuStep]],
@@ -198,4 +209,6 @@ export const integrationTestSteps = (filters) => [...new Set([
   [['editor'], [...parts.vscode.steps,
     toolStep('code-server', ['code-server=4.114.0'], fromCondaForge)]],
   [['released-programs'], parts.python.steps],
+  [['sbom'], [cratesStep, toolStep('syft', ['syft=1.44.0'], fromCondaForge),
+    toolStep('jsonschema', ['cyclonedx-python-lib[json-validation]==11.*'], fromPypi)]],
 ].flatMap(([tests, steps]) => (selectsIsolatedTest(filters, tests) ? steps : [])))];

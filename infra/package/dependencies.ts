@@ -18,7 +18,7 @@ const sdkScopes = '@(aws[^/]*|smithy|azure[^/]*|typespec|google-cloud)';
 const unused = new RegExp([
   '(\\.map|(?<!\\.d)\\.ts|/\\.npmignore|/\\.eslintrc[.\\w]*)$',
   '^(rxjs/dist/(esm|esm5|bundles|types)|bintrees/(test|bench)|@jsonjoy\\.com/.*\\.d\\.ts)$',
-  '^@temporalio/[^/]+/src$',
+  '^(@temporalio/[^/]+/src|pino/test)$',
   '^(@cedar-policy/cedar-wasm/(esm|web)|@opentelemetry/[^/]+/build/(esm|esnext))$',
   '^webpack/(?!(LICENSE|package\\.json|lib(/index\\.js|/util(/memoize\\.js)?)?)$)',
   '^@temporalio/core-bridge/(sdk-core|bridge-macros|releases/(?!x86_64-unknown-linux-gnu))',

@@ -12,6 +12,9 @@ import { rootCertificates } from 'node:tls';
 import { gzipSync } from 'node:zlib';
 import { version } from '../../lib/installation.ts';
 import { run } from './run.ts';
+import type { Component } from './sbom/component.ts';
+import { systemComponent } from './sbom/debian.ts';
+import { writeSbom } from './sbom/sbom.ts';
 
 const libraryPackages = ['libc6', 'libgcc-s1', 'libstdc++6'];
 const user = 65532;
@@ -23,7 +26,7 @@ function write(path: string, data: string | Buffer): void {
   writeFileSync(path, data);
 }
 
-function stageRoot(root: string, tree: string): void {
+function stageRoot(root: string, tree: string, components: readonly Component[]): void {
   for (const folder of ['usr/lib', 'usr/lib64', 'opt', 'tmp']) {
     mkdirSync(join(root, folder), { recursive: true });
   }
@@ -39,6 +42,9 @@ function stageRoot(root: string, tree: string): void {
     // Vulnerability scanners read this.
     write(join(root, 'var/lib/dpkg/status.d', name), run('dpkg-query', ['-s', `${name}:amd64`]));
   }
+  // The copyright files refer to these texts.
+  cpSync('/usr/share/common-licenses', join(root, 'usr/share/common-licenses'),
+    { recursive: true, verbatimSymlinks: true });
   write(join(root, 'etc/os-release'), readFileSync('/etc/os-release'));
   write(join(root, 'etc/passwd'), `novacron:x:${user}:${user}::/tmp:/nonexistent\n`);
   // Temporal's native client does not use Node's list.
@@ -46,6 +52,10 @@ function stageRoot(root: string, tree: string): void {
   run('cp', ['-a', tree, join(root, home)]);
   // Pods use an existing Temporal.
   rmSync(join(root, home, 'temporal'), { recursive: true, force: true });
+  writeSbom(join(root, home), [
+    ...components.filter(({ places }) => places.some((place) => !place.startsWith('temporal/'))),
+    ...libraryPackages.map(systemComponent),
+  ]);
   run('chmod', ['-R', 'a+rX', root]);
   run('chmod', ['1777', join(root, 'tmp')]);
 }
@@ -82,12 +92,19 @@ function writeLayout(layout: string, layerTar: Buffer): void {
   for (const [name, value] of Object.entries(files)) write(join(layout, name), json(value));
 }
 
+interface ImageOptions {
+  readonly tree: string;
+  readonly output: string;
+  /** What the tree holds. */
+  readonly components: readonly Component[];
+}
+
 /** Builds the image of `tree` in the directory `output`, and returns its path. */
-export function buildImage({ tree, output }: { tree: string; output: string }): string {
+export function buildImage({ tree, output, components }: ImageOptions): string {
   const work = mkdtempSync(join(output, 'image-'));
   try {
     const [root, layer, layout] = [join(work, 'root'), join(work, 'tar'), join(work, 'layout')];
-    stageRoot(root, tree);
+    stageRoot(root, tree, components);
     run('tar', [...tarOptions, '--file', layer, '--directory', root, '.']);
     writeLayout(layout, readFileSync(layer));
     const path = join(output, `novacron-${version}-image.tar`);

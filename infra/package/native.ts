@@ -6,6 +6,7 @@ import { run } from './run.ts';
 
 const programs = [
   'guard', 'volume', 'relay', 'replica', 'function', 'wan', 'probe', 'image-digest', 'witness'];
+export const packagedCrates = ['node', 'lab-clock', ...programs].map((name) => `novacron-${name}`);
 
 /** Builds without fault injection. Returns Cargo's output directory. */
 export function buildNative(): string {

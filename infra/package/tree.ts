@@ -18,7 +18,6 @@ export const assets = [
   'lab/guest/**', 'lab/debian-guest/*.sh', 'runners/host/*/*.sh', 'lab/bench/*/*.txt',
   'training/*.{py,yml}', 'training/{models,traces}/**',
   'infra/monitoring/**/*.{yaml,json}', 'build/web/*', 'infra/{ansible,helm}/**',
-  'native/Cargo.lock',
 ];
 
 export const commands = {

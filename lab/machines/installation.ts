@@ -17,8 +17,8 @@ const binaries = (): string[] => globSync(
   join(installationRoot, 'native/target/release/{novacron-*,libnovacron_lab_clock.so}'));
 const addon = join(installationRoot, 'native/generated/novacron.linux-x64-gnu.node');
 
-/** Builds the .deb of the checkout in `folder`, without compression, and returns its path. */
-export function buildCheckoutDeb(folder: string): string {
+/** Builds the installed tree of the checkout in `folder`, and returns its path. */
+export function stageCheckoutTree(folder: string): string {
   requireCheckout('the package');
   const [tree, nativeDirectory] = [join(folder, 'tree'), join(folder, 'native')];
   mkdirSync(nativeDirectory, { recursive: true });
@@ -27,8 +27,15 @@ export function buildCheckoutDeb(folder: string): string {
   rmSync(tree, { recursive: true, force: true });
   stageCode(tree, { declarations: false });
   stageRuntime({ tree, nativeDirectory });
+  rmSync(nativeDirectory, { recursive: true });
+  return tree;
+}
+
+/** Builds the .deb of the checkout in `folder`, without compression, and returns its path. */
+export function buildCheckoutDeb(folder: string): string {
+  const tree = stageCheckoutTree(folder);
   const deb = buildDeb({ tree, output: folder, compression: 'none' });
-  for (const path of [tree, nativeDirectory]) rmSync(path, { recursive: true });
+  rmSync(tree, { recursive: true });
   return deb;
 }
 

@@ -102,7 +102,7 @@ describeInLab('deployment', () => {
   }
 
   it("the chart's pods run from the image and migrate a VM", async () => {
-    const image = buildImage({ tree: path('tree'), output: path() });
+    const image = buildImage({ tree: path('tree'), output: path(), components: [] });
     console.log(`MiB in the image: ${await succeed(['du', '-m', image])}`);
     await succeed([tool('tofu', 'crane'), 'validate', '--tarball', image]);
     const member = (name: string): Promise<string> => succeed(['tar', '-xOf', image, name]);
