@@ -5,6 +5,7 @@
 // the other stages (`npm test -- runners/ledger`). `npm test` gives failed tests with real VMs a
 // second try and names those that then pass; `npm run ready` runs nothing twice. The summary lists
 // durations, the reasons for skips and all failures, and ends with `N passed, N failed, N skipped`.
+// With --json, one JSON object follows that.
 import { spawn } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -116,6 +117,9 @@ const vitest = async (project, filters) => {
     passed: report.numPassedTests, failed: code !== 0 && failed === 0 ? 1 : failed,
     skipped: report.numPendingTests + report.numTodoTests, tests,
     reasons: [...reasonsIn(text), ...skippedNames],
+    passedFiles: report.testResults.filter(({ status, assertionResults: all }) =>
+      status === 'passed' && all.length > 0 && all.every((one) => one.status === 'passed'))
+      .map((one) => one.name.slice(root.length + 1)),
     broken: report.testResults.filter((one) => one.status === 'failed')
       .map((one) => one.name.slice(root.length + 1)),
     failures: [...brokenFiles.map((one) => one.name.slice(root.length + 1)),
@@ -213,11 +217,12 @@ const summarise = (results) => {
   const failures = results.flatMap(({ result }) => result.failures);
   if (failures.length > 0) console.log(`Failed:\n  ${failures.join('\n  ')}`);
   console.log(`\n${total.passed} passed, ${total.failed} failed, ${total.skipped} skipped`);
-  return total.failed === 0 && total.passed > 0;
+  const passedFiles = results.flatMap(({ result }) => result.passedFiles ?? []).sort();
+  return { kind: 'summary', ...total, failures, unsteady, skips: [...reasons], passedFiles };
 };
 
 const main = async () => {
-  const [gate, ...filters] = process.argv.slice(2);
+  const [gate, ...filters] = process.argv.slice(2).filter((word) => word !== '--json');
   mkdirSync(reports, { recursive: true });
   const results = [];
   for (const [name, stage] of stagesFor(gate, filters)) {
@@ -225,7 +230,9 @@ const main = async () => {
     const started = Date.now();
     results.push({ name, result: await stage(), ms: Date.now() - started });
   }
-  process.exitCode = summarise(results) ? 0 : 1;
+  const summary = summarise(results);
+  if (process.argv.includes('--json')) console.log(JSON.stringify(summary));
+  process.exitCode = summary.failed === 0 && summary.passed > 0 ? 0 : 1;
 };
 
 await main();

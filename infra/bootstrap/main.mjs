@@ -16,6 +16,7 @@ import { stepsFor } from './steps.mjs';
 const nextPrograms = {
   demo: [isCheckout ? 'lab/demo/main.ts' : 'lab/demo/main.js'],
   package: ['infra/package/main.ts'],
+  release: ['infra/release/main.ts'],
   // Its steps do all the work.
   sdk: null,
   bench: ['cli/main.ts', 'bench'],

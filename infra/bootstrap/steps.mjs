@@ -242,7 +242,13 @@ const libvirtStep = {
   run: (context) => installSystemPackages({ ...context, purpose: 'libvirt' }),
 };
 
+const peersStep = {
+  name: 'etcd, iperf3 and libfabric', after: ['system packages'],
+  run: (context) => installSystemPackages({ ...context, purpose: 'peers' }),
+};
+
 const benchSteps = (args) => [
+  ...['group', 'link', 'rdma'].includes(args[0]) ? [peersStep] : [],
   ...args.some((arg) => arg.includes('libvirt-tls')) ? [libvirtStep] : [],
   ...args.includes('libvirt-backup') ? [libvirtMachineStep] : [],
 ];
@@ -290,6 +296,8 @@ const stepsOfPart = {
   sim: (args) =>
     (args.some((arg) => /\b(raft|ledger|gossip)$/.test(arg)) ? addonSteps : scriptSteps),
   attack: () => scriptSteps,
+  // Each of its steps does its own set-up.
+  release: () => scriptSteps,
   fuzz: () => compilerSteps,
   histories: () => addonSteps,
   sdk: () => [...scriptSteps, 'zstd binding'],
@@ -316,7 +324,7 @@ export const stepsFor = ({ purpose, args = [] }) => {
   const more = {
     sdk: stepsOfParts, long: longTestSteps, demo: demoSteps, bench: benchSteps,
   }[purpose];
-  return [...steps, ...more?.(args) ?? []];
+  return [...steps, ...more?.(args.filter((arg) => arg !== '--json')) ?? []];
 };
 
 /** A set-up that runs no VM afterwards accepts a kernel without dirty tracking. */

@@ -47,10 +47,12 @@ const forPurpose = {
   test: forTests, ready: forTests, long: forLong, cluster: ['postgresql'], models: forModels,
   bench: ['curl'], demo: ['curl'], machines: browser, files: forFiles, dns: ['bind9'], libvirt,
   outages: ['prometheus-blackbox-exporter'], pool: ['bind9', 'haproxy', 'wrk'],
+  peers: ['etcd-server', 'iperf3', 'libfabric-dev'],
 };
 /** By package. They would listen on every address, and BIND would query the root servers. */
 const unwantedUnits = {
   bind9: 'named.service', knot: 'knot.service', haproxy: 'haproxy.service',
+  'etcd-server': 'etcd.service', iperf3: 'iperf3.service',
   'prometheus-blackbox-exporter': 'prometheus-blackbox-exporter.service',
 };
 const supported = { debian: ['12', '13'], ubuntu: ['24.04'] };

@@ -16,6 +16,8 @@ import { sitesPage } from '../../lab/faults/sites/results.ts';
 import { fuzzPage } from '../../lab/fuzz/results.ts';
 import { hostProgram } from '../../runners/host/local-cli.ts';
 import { dashboardFiles } from '../monitoring/dashboards.ts';
+import { releasePages } from '../release/pages.ts';
+import { readRecord, recordFile } from '../release/record.ts';
 import { configurationPage } from './configuration-page.ts';
 import { limitPages } from './limit-pages.ts';
 import { metricsPage } from './metrics-page.ts';
@@ -30,7 +32,9 @@ const configuration = await configurationPage();
 const metrics = await metricsPage();
 const manual = new Map(globSync('**/*.md', { cwd: new URL('../../docs', import.meta.url) })
   .map((name) => [name, read(name)]));
+const record = readRecord(fileURLToPath(new URL(`../../${recordFile}`, import.meta.url)));
 const pages = {
+  ...releasePages(record, read('features.md')),
   ...Object.fromEntries(limitPages(manual).map(({ path, text }) =>
     [`docs/${path}`, `${notice('the last sections of the other pages')}\n\n${text}`])),
   'docs/reference/configuration.md':

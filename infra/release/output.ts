@@ -1,0 +1,32 @@
+/** Judges a step by its standard output and exit code. Pure. */
+import type { Line } from './record.ts';
+import type { Step } from './steps.ts';
+
+export const jsonLinesIn = (output: string): Line[] =>
+  output.split('\n').filter((line) => line.startsWith('{')).flatMap((line) => {
+    try {
+      return [JSON.parse(line) as Line];
+    } catch {
+      return [];
+    }
+  });
+
+/** A benchmark has figures in any line. */
+export function linesToKeep({ command }: Step, lines: readonly Line[]): Line[] {
+  const summaries = lines.filter(({ kind }) => kind === 'summary');
+  return summaries.length === 0 || command.startsWith('bench ') ? [...lines] : summaries;
+}
+
+/** Campaigns, fuzzers, vitest and Cargo all go on after a failure. */
+export const showsFailure = (output: string): boolean =>
+  /"violations":\[["{]|"(crash|violation)":["{]|^ +× |\.\.\. FAILED$/m.test(output);
+
+/** Null if the step has passed. */
+export function problemOf(step: Step, exitCode: number, lines: readonly Line[]): string | null {
+  if (exitCode === 0) {
+    return lines.length === 0 ? 'it printed no result' : step.shortfall?.(lines) ?? null;
+  }
+  const failures = lines.at(-1)?.['failures'];
+  return Array.isArray(failures) && failures.length > 0
+    ? failures.slice(0, 5).join('; ') : `it exited with ${exitCode}`;
+}

@@ -1,0 +1,115 @@
+/** The runner, with real npm scripts in a small git repository. */
+import { execFileSync } from 'node:child_process';
+import { chmodSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { installationRoot } from '../../lib/installation.ts';
+import { withStatuses } from './pages.ts';
+import { explainFailure } from './record-changes.ts';
+import { isProven, stateOf } from './record.ts';
+import { recordNow, runRelease, type ReleaseRun } from './run.ts';
+import { sourceDigest } from './source.ts';
+import { releaseSteps, type Step } from './steps.ts';
+
+vi.setConfig({ testTimeout: 120_000 });
+let root: string;
+const write = (file: string, text: string) => {
+  mkdirSync(dirname(join(root, file)), { recursive: true });
+  writeFileSync(join(root, file), text);
+};
+const read = (file: string) => readFileSync(join(root, file), 'utf8');
+
+beforeEach(() => {
+  root = mkdtempSync(join(tmpdir(), 'novacron-release-'));
+  write('docs/features.md', '| f | Works | `npm run fuzz` |');
+  write('.gitignore', 'build\n');
+  write('package.json', JSON.stringify({ scripts: { check: 'exec sh check.sh' } }));
+  write('check.sh', `echo $1 >>build/ran; mkdir "$NOVACRON_LOGS"
+    case $1 in
+      flaky) [ -e build/warm ] || { touch build/warm; echo why >&2; echo '{"failures":["a | b"]}'; exit 1; };;
+      hang) echo $$ >build/pid; exec sleep 600;;
+      violate) echo '{"violations":["2 copies ran at once"]}'; touch build/seen; exec sleep 600;;
+      edit) touch new.ts;;
+      silent) exit;;
+    esac
+    echo '{"passedFiles":["lib/a.test.ts","test/e2e/b.test.ts"],"skips":[]}'`);
+  execFileSync('sh', ['-c', 'git init -q && git add . && git -c user.name=t -c user.email=t@example.net -c commit.gpgsign=false commit -qm t'], { cwd: root });
+});
+afterEach(() => rmSync(root, { recursive: true }));
+
+const step = (name: string): Step => ({ name, command: `check ${name}` });
+async function run(steps: Step[], more: Partial<ReleaseRun> = {}) {
+  await runRelease({ root, steps, only: [], again: false, untilMs: Infinity, stepMsMax: 600_000, signal: new AbortController().signal, tell() {}, ...more });
+  return recordNow({ root, steps });
+}
+
+it('resumes, keeps results through a change of documents, and voids them by a change of code', async () => {
+  const steps = [step('a/1'), step('ab')];
+  expect(isProven(await run(steps, { only: ['a'] }))).toBe(false);
+  write('docs/guide.md', 'new');
+  expect(isProven(await run(steps))).toBe(true);
+  expect(read('build/ran')).toBe('a/1\nab\n');
+  const changes = [() => {}, () => write('docs/models/A.tla', ''), () => chmodSync(join(root, 'check.sh'), 0o755), () => rmSync(join(root, 'check.sh'))];
+  expect(new Set(changes.map((change) => (change(), sourceDigest(root)))).size).toBe(4);
+  expect(stateOf(recordNow({ root, steps }), 'ab')).toBe('due');
+  await expect(run(steps, { only: ['b'] })).rejects.toThrow('no step or group is named b');
+});
+
+it('keeps the evidence of a failure, and takes no second try for its cause', async () => {
+  const steps = [step('flaky')];
+  await run(steps);
+  expect(stateOf(await run(steps), 'flaky')).toBe('failed');
+  const record = await run(steps, { again: true });
+  expect([stateOf(record, 'flaky'), isProven(record)]).toEqual(['unexplained', false]);
+  const { evidence } = record.failures[0]!;
+  expect([read(`${evidence}/stderr.log`), existsSync(join(root, evidence, 'labs'))]).toEqual(['why\n', true]);
+  expect(read('docs/measurements/release.md')).toContain('| a \\| b | Not known. |');
+  await expect(explainFailure(root, 2, 'x')).rejects.toThrow('one of the 1');
+  await explainFailure(root, 1, 'The cache was cold.');
+  expect(isProven(recordNow({ root, steps }))).toBe(true);
+});
+
+it('ends an interrupted step and leaves it due, but fails one that hangs', async () => {
+  const interrupt = new AbortController();
+  const running = run([step('hang'), step('next')], { signal: interrupt.signal });
+  const pid = await vi.waitFor(() => read('build/pid').match(/\d+/)![0], 60_000);
+  interrupt.abort();
+  expect(await running).toMatchObject({ results: [], failures: [] });
+  expect(existsSync(`/proc/${pid}/exe`)).toBe(false);
+  expect((await run([step('hang')], { stepMsMax: 1 })).failures).toMatchObject([{ problem: 'it did not end in time' }]);
+});
+
+it('loses no violation to an interrupt', async () => {
+  const interrupt = new AbortController();
+  const running = run([step('violate')], { signal: interrupt.signal });
+  await vi.waitFor(() => read('build/seen'), 60_000);
+  interrupt.abort();
+  expect((await running).failures).toMatchObject([{ problem: 'it had failed before it was interrupted' }]);
+});
+
+it('counts no success without a result, with too few faults, or of a changing source', async () => {
+  const campaign = releaseSteps(installationRoot).find(({ name }) => name === 'faults/ledger')!;
+  const steps = [step('silent'), { ...campaign, ...step('few') }, step('edit')];
+  await expect(run(steps)).rejects.toThrow('the source changed while edit ran');
+  rmSync(join(root, 'new.ts'));
+  expect(steps.map(({ name }) => stateOf(recordNow({ root, steps }), name))).toEqual(['failed', 'failed', 'due']);
+  const withLast = (last: object) => campaign.shortfall!([...Array(41).fill({ fault: 'oom' }), { fault: 'oom', ...last }]);
+  expect([{}, { outcome: 'lab-failed' }].map(withLast)).toEqual([null, 'the lab failed in a run']);
+  for (const last of [{ fault: '-' }, { took: false }, { outcome: 'not-reached' }]) expect(withLast(last)).toContain('only 41 of 42');
+});
+
+it('says that a feature works only if each of its tests has passed whole', async () => {
+  const record = await run(['gate', 'e2e/b', 'fuzz'].map(step), { only: ['gate'] });
+  expect(read('docs/features.md')).toContain('Unproven');
+  const statusOf = (cell: string, before = 'Works') => withStatuses(`| f | ${before} | ${cell} |`, record).split(' | ')[1];
+  expect([statusOf('`lib/a.test.ts`, `native/a.rs`', 'Unproven'), statusOf('`lib/a.test.ts`', 'Partial')]).toEqual(['Works', 'Partial']);
+  for (const cell of ['', '`lib/a.test.ts`, `lib/skipped.test.ts`', '`test/e2e/b.test.ts`', '`cargo test -- --ignored`']) expect(statusOf(cell), cell).toBe('Unproven');
+});
+
+it('has steps of different names, whose scripts exist', () => {
+  const steps = releaseSteps(installationRoot);
+  const { scripts } = JSON.parse(readFileSync(join(installationRoot, 'package.json'), 'utf8'));
+  expect(new Set(steps.map(({ name }) => name)).size).toBe(steps.length);
+  expect(steps.filter(({ command }) => !(command.split(' ')[0]! in scripts))).toEqual([]);
+});

@@ -1,0 +1,83 @@
+/** What a release runs. A step is the unit that is resumed, so long work is cut into many. */
+import { globSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { victims } from '../../lab/faults/cells.ts';
+import type { Line } from './record.ts';
+
+export interface Step {
+  /** Its group, and after a slash what tells it from the others there. */
+  readonly name: string;
+  /** An npm script and its arguments. `SEED` is fresh each time, and `OUT` is the step's folder. */
+  readonly command: string;
+  /** Returns why its output falls short, although the command has succeeded. */
+  readonly shortfall?: (lines: readonly Line[]) => string | null;
+}
+
+const migrationCountMin = 500;
+const runsPerVictim = Math.ceil(migrationCountMin / victims.length);
+const kept = '--seed SEED --out OUT/results.jsonl --logs OUT/violations';
+
+/** Asks for more runs than it needs, because some never reach the phase of their fault. */
+const campaign = (name: string, countMin: number, options: string): Step => ({
+  name: `faults/${name}`, command: `faults ${options} --runs ${Math.ceil(countMin * 1.2)} ${kept}`,
+  shortfall(lines) {
+    if (lines.some(({ outcome }) => outcome === 'lab-failed')) return 'the lab failed in a run';
+    const count = lines.filter(({ fault = '-', outcome, took }) =>
+      fault !== '-' && outcome !== 'not-reached' && took !== false).length;
+    return count >= countMin ? null : `only ${count} of ${countMin} runs had their fault`;
+  },
+});
+
+const migrations = 'migrate --runs 9 --engines direct,qemu-multifd,libvirt-tls';
+
+/** By name, with the arguments of those that do not run with their defaults. */
+const benchmarks: Readonly<Record<string, string>> = {
+  ...Object.fromEntries([
+    'api', 'apply', 'choice', 'cloud', 'cloud-types', 'codec', 'disk', 'edge', 'engine', 'evacuate',
+    'forecast', 'gate', 'group', 'guest', 'health', 'libvirt-backup', 'link', 'placement', 'rdma',
+    'reads', 'replication', 'repository', 'return', 'scale', 'sites', 'size', 'upgrade', 'wave',
+  ].map((name) => [name, name])),
+  'encryption': 'encryption --runs 3 --used 128MiB',
+  'firewall': 'firewall --runs 40 --mebibytes 32',
+  'migrate-1GiB': `${migrations} --memory 1GiB --data 410MiB`,
+  'migrate-4GiB': `${migrations} --memory 4GiB --data 1638MiB`,
+};
+
+const scriptOfFolder: Readonly<Record<string, string>> =
+  { cluster: 'test:cluster', models: 'models' };
+
+export const stepOfTest = (file: string): string => file.replaceAll(/^test\/|\.test\.ts$/g, '');
+
+/** One for each file that the gate leaves out, or runs without its long cases. */
+function testSteps(root: string): Step[] {
+  const filesIn = (folders: string): string[] =>
+    globSync(`test/{${folders}}/**/*.test.ts`, { cwd: root }).sort();
+  const withLongCases = filesIn('e2e,workflows')
+    .filter((file) => readFileSync(join(root, file), 'utf8').includes('/it-long.ts'));
+  return [...withLongCases, ...filesIn('cluster,long,models')].map((file) => ({
+    name: stepOfTest(file),
+    command: `${scriptOfFolder[file.split('/')[1]!] ?? 'test:long'} ${file}`,
+  }));
+}
+
+/** Tests come first: a fix makes every result void, and they are the likeliest to need one. */
+export const releaseSteps = (root: string): Step[] => [
+  { name: 'gate', command: 'ready' },
+  ...testSteps(root),
+  ...Object.entries({ pbft: 200, raft: 50, ledger: 100, gossip: 3 }).map(([engine, seeds]) =>
+    ({ name: `sim/${engine}`, command: `sim --engine ${engine} --seeds ${seeds} --seed SEED` })),
+  { name: 'sim/attacks', command: 'attack --calm-minutes 30 --seed SEED' },
+  { name: 'sim/histories', command: 'histories --runs 20 --seed SEED --show OUT' },
+  { name: 'fuzz', command: 'fuzz --minutes 30 --seed SEED --out OUT/results.jsonl' },
+  ...victims.map((victim) => campaign(victim, runsPerVictim, `--victim ${victim}`)),
+  campaign('ledger-group', runsPerVictim, '--victim ledger --ledger-members 3'),
+  { name: 'faults/link', command: `faults link --total 100 ${kept}` },
+  campaign('sites', 25, 'sites'),
+  {
+    name: 'soak', command: `soak --minutes 120 ${kept}`,
+    shortfall: (lines) => (lines.at(-1)?.['verdict'] === 'passed' ? null : 'growth was not judged'),
+  },
+  ...Object.entries(benchmarks).map(([name, words]) =>
+    ({ name: `bench/${name}`, command: `bench ${words}` })),
+  { name: 'package', command: 'package' },
+];
