@@ -46,7 +46,7 @@ function unknownWord(program: Command, words: readonly string[]): string | undef
   return undefined;
 }
 
-const built = ['node_modules/.bin/node', 'schemas/NAME.json', 'native/target/release/novacron-guard', ...Object.keys(commands).map((name) => `bin/${name}`),
+const built = ['node_modules/.bin/node', 'schemas/NAME.json', 'sbom.cdx.json', 'native/target/release/novacron-guard', ...Object.keys(commands).map((name) => `bin/${name}`),
   ...Object.values(temporalFiles).map((file) => join('temporal', relative(temporalFolder, file)))];
 const isPackaged = (path: string): boolean => built.includes(path)
   || (path.endsWith('.js') && existsSync(join(installationRoot, path.replace(/js$/, 'ts'))))

@@ -47,7 +47,7 @@ async function run(steps: Step[], more: Partial<ReleaseRun> = {}) {
 it('resumes, keeps results through a change of documents, and voids them by a change of code', async () => {
   const steps = [step('a/1'), step('ab')];
   expect(isProven(await run(steps, { only: ['a'] }))).toBe(false);
-  write('docs/guide.md', 'new');
+  write('README.md', 'new');
   expect(isProven(await run(steps))).toBe(true);
   expect(read('build/ran')).toBe('a/1\nab\n');
   const changes = [() => {}, () => write('docs/models/A.tla', ''), () => chmodSync(join(root, 'check.sh'), 0o755), () => rmSync(join(root, 'check.sh'))];

@@ -46,7 +46,7 @@ it('lists the npm packages and Go modules that a scan of the files finds', () =>
 it('lists each crate whose source the programs name, and what is only in a bundle, but no tool', () => {
   const named = new Set(run('grep', '-rahoP', String.raw`registry/src/[^/]+/\K[\w.+-]+(?=/)`, 'tree/native').trim().split('\n'));
   expect(named.size).toBeGreaterThan(50);
-  expect([...named.difference(new Set(components.map(({ name, version }) => `${name}-${version}`)))]).toEqual([]);
+  expect([...named].filter((crate) => !components.some(({ name, version }) => crate === `${name}-${version}`))).toEqual([]);
   const placesOf = (name: string) => components.find((one) => one.name === name)?.places;
   expect(['preact', 'zod', 'vitest', 'serde_derive', 'cc'].map(placesOf))
     .toEqual([['build/web'], ['build/web', 'build/workflows.js', 'cli/main.js', 'node_modules/zod'], undefined, undefined, undefined]);
