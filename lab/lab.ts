@@ -200,14 +200,17 @@ export class Lab {
     return join(this.directories.data, 'logs', `${name}.log`);
   }
 
+  /** Copies the logs, which are removed with the lab. */
+  keepLogs(folder: string): void {
+    const logs = join(this.directories.data, 'logs');
+    if (existsSync(logs)) cpSync(logs, folder, { recursive: true });
+  }
+
   /** Removes everything that the lab has made. */
   async lower(): Promise<void> {
     this.#isGoing = true;
-    const logs = join(this.directories.data, 'logs');
     try {
-      if (keptLogsFolder !== null && existsSync(logs)) {
-        cpSync(logs, join(keptLogsFolder, this.id), { recursive: true });
-      }
+      if (keptLogsFolder !== null) this.keepLogs(join(keptLogsFolder, this.id));
     } finally {
       await lowerLab(this.id);
     }

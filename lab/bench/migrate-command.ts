@@ -19,7 +19,7 @@ import {
   count, finiteOrNull, listOf, milliseconds, oneOf, rate, seconds, size, withSurroundings,
 } from './options.ts';
 import { summariseRuns } from './summary.ts';
-import { inLab, keepLogs, openOutput, raiseCluster } from './surroundings.ts';
+import { inLab, openOutput, raiseCluster, reportLogs } from './surroundings.ts';
 import { runHeader, tellRun, tellSummary } from './table.ts';
 
 const figuresExplained = `
@@ -125,7 +125,7 @@ async function benchMigrate(flags: MigrateFlags): Promise<void> {
       const place = { ...surroundings, makeDirect, link };
       const records = await runSeries(seriesOf(flags), place, (record) => {
         output.line(record, tellRun(record));
-        if (!record.guestVerified) keepLogs(surroundings);
+        if (!record.guestVerified) reportLogs(surroundings);
       });
       const summary = summariseRuns(records);
       output.line({ ...summary, settings: flags }, tellSummary(summary));

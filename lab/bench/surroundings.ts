@@ -1,6 +1,5 @@
 /** The lab of one benchmark, and where its lines go. The lab goes with it, whatever happens. */
-import { appendFileSync, cpSync } from 'node:fs';
-import { join } from 'node:path';
+import { appendFileSync } from 'node:fs';
 import { CodedError } from '../../contracts/failures.ts';
 import { imageDirectory } from '../compose.ts';
 import { placeGuestImage, readQemuProgram, requireReadableForVms } from '../guest-image.ts';
@@ -23,10 +22,10 @@ export interface Surroundings {
 /** A line for people, beside the results. */
 export const tell = (line: string): void => void process.stderr.write(`${line}\n`);
 
-/** Saves the logs after a failed run, because they are removed with the lab. */
-export function keepLogs({ lab }: Pick<Surroundings, 'lab'>): void {
+/** Saves the logs after a failed run, and says where. */
+export function reportLogs({ lab }: Pick<Surroundings, 'lab'>): void {
   const folder = resultsFile('build', `bench-logs-${lab.id}`);
-  cpSync(join(lab.directories.data, 'logs'), folder, { recursive: true });
+  lab.keepLogs(folder);
   tell(`the lab's logs are in ${folder}`);
 }
 

@@ -2,7 +2,6 @@
  * A sitting of a campaign: a lab for many runs, raised anew when a run leaves it damaged. Decides
  * which run comes next; what a run is says run.ts, which guest it moves says test-room.ts.
  */
-import { copyFileSync, existsSync, mkdirSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Lab } from '../lab.ts';
 import { clockOf, guestKindOf } from './cells.ts';
@@ -38,14 +37,6 @@ function spoilt(cell: Cell | null, error: unknown, wholeMs: number): RunRecord {
     endedMs: null, goesOnMs: null, bytesSent: 0, bytesChanged: 0, bytesSentAgain: null,
     told: why.slice(0, 400), took: false, wholeMs, partsMs: {},
   };
-}
-
-/** Lines that the processes of a lab have logged. */
-export function keepLogs(lab: Lab, folder: string): void {
-  const logs = join(lab.directories.data, 'logs');
-  if (!existsSync(logs)) return;
-  mkdirSync(folder, { recursive: true });
-  for (const name of readdirSync(logs)) copyFileSync(join(logs, name), join(folder, name));
 }
 
 /** Runs all cells; ends early when it is interrupted. */
@@ -100,7 +91,7 @@ async function runInOneLab(sitting: Sitting, onRun: () => void): Promise<void> {
       if (isGood(record) || room === null) continue;
       badCount += 1;
       if (sitting.keepLogsAt !== null) {
-        keepLogs(room.cluster.lab, join(sitting.keepLogsAt, `${room.cluster.lab.id}-${badCount}`));
+        room.cluster.lab.keepLogs(join(sitting.keepLogsAt, `${room.cluster.lab.id}-${badCount}`));
       }
       // What a bad run has left must not count for the next one.
       tell('taking the lab down');

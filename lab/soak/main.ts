@@ -9,7 +9,6 @@ import { Command } from 'commander';
 import { tableRow } from '../../lib/table.ts';
 import { minutes } from '../bench/options.ts';
 import { runCommandLine } from '../command-line.ts';
-import { keepLogs } from '../faults/campaign.ts';
 import { randomOf } from '../faults/cells.ts';
 import { Results } from '../faults/results.ts';
 import { commitOf, onInterrupt, progressTo, seedOf } from '../faults/campaign-run.ts';
@@ -73,7 +72,7 @@ async function sit(flags: Flags): Promise<void> {
     tell: (what) => tell(`move ${lines.length + 1}: ${what}`),
     onLab: (raised) => { lab = raised; },
     onEnd: (ended, isBad) => {
-      if (isBad && flags.logs !== undefined) keepLogs(ended, join(flags.logs, ended.id));
+      if (isBad && flags.logs !== undefined) ended.keepLogs(join(flags.logs, ended.id));
       if (flags.ledger !== undefined) {
         cpSync(join(ended.directories.data, 'ledger'), flags.ledger, { recursive: true });
       }

@@ -7,7 +7,6 @@ import { join } from 'node:path';
 import { it } from 'vitest';
 import { migrationOutcome } from '../../client/temporal/migration.ts';
 import { moveWorkflowId, type MigrationId } from '../../contracts/identity.ts';
-import { keepLogs } from '../../lab/faults/campaign.ts';
 import { guestKindOf, nameOfCell, type Cell } from '../../lab/faults/cells.ts';
 import { Cluster } from '../../lab/faults/inject/inject-fault.ts';
 import { FaultRun } from '../../lab/faults/run.ts';
@@ -71,7 +70,7 @@ describeInLab(`migrations in a row, seed ${seed}`, () => {
       }
       await guest.outside.close();
     } catch (error) {
-      keepLogs(cluster.lab, resultsFile('build', `series-logs-${cluster.lab.id}`));
+      cluster.lab.keepLogs(resultsFile('build', `series-logs-${cluster.lab.id}`));
       throw error;
     } finally {
       await cluster.lower();

@@ -15,7 +15,7 @@ import { specOf } from '../engines/direct.ts';
 import { meetGuest } from '../measure.ts';
 import { guestOrder } from '../migrate-series.ts';
 import { count, listOf, withSurroundings } from '../options.ts';
-import { inLab, keepLogs, openOutput } from '../surroundings.ts';
+import { inLab, openOutput, reportLogs } from '../surroundings.ts';
 import type { Surroundings } from '../surroundings.ts';
 
 interface EvacuateFlags {
@@ -79,7 +79,7 @@ async function benchEvacuate(flags: EvacuateFlags): Promise<void> {
           const failed = await client.workflow.count(failedMigrations);
           output.line({ guests, run, msPerVm, failedSoFar: failed.count, ...outcome },
             `${guests} guests: ${outcome.kind}, ${msPerVm} ms each, ${failed.count} failed so far`);
-          if (outcome.movedCount !== guests || failed.count > 0) keepLogs(surroundings);
+          if (outcome.movedCount !== guests || failed.count > 0) reportLogs(surroundings);
           if (outcome.movedCount !== guests) throw new Error(JSON.stringify(outcome.skipped));
         }
       }

@@ -6,7 +6,6 @@ import { tableRow } from '../../../lib/table.ts';
 import { count, listOf, milliseconds, minutes, oneOf, share } from '../../bench/options.ts';
 import { resultsFile } from '../../installed-files.ts';
 import type { Lab } from '../../lab.ts';
-import { keepLogs } from '../campaign.ts';
 import { Results } from '../results.ts';
 import {
   commitOf, commitsSince, listCells, onInterrupt, progressTo, secondsText, seedOf,
@@ -92,7 +91,7 @@ async function runCells({ cells, flags, ...sitting }: Sitting): Promise<void> {
       }
       const { logs } = flags;
       if (logs !== undefined) {
-        for (const lab of ground.sites.labs) keepLogs(lab, join(logs, lab.id));
+        for (const lab of ground.sites.labs) lab.keepLogs(join(logs, lab.id));
       }
       tell('taking the sites down');
       await ground.lower();
