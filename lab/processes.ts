@@ -15,7 +15,7 @@ import type { ProcessMark } from './state.ts';
 
 /** Environment variable by which a lab's processes are found when nothing else is left of it. */
 export const labVariable = 'NOVACRON_LAB';
-/** Longest wait for `ready`. A runner needs about 10 s for each VM that its lease has paused. */
+/** Longest wait for `ready`. Beside other labs, a start can take over a minute. */
 const readyMsMax = 120_000;
 /** How long a process may take to end by itself before it is killed. */
 const stopMsMax = 10_000;

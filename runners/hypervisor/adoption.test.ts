@@ -9,7 +9,7 @@ import { hostName, incarnation, vmName } from '../../contracts/identity.ts';
 import type { Incarnation, VmName } from '../../contracts/identity.ts';
 import { vmSpec } from '../../contracts/runner.ts';
 import { mib } from '../../contracts/units.ts';
-import { findOrphans } from './adoption.ts';
+import { adoptVms, findOrphans } from './adoption.ts';
 import { VmKeys } from './encryption/vm-keys.ts';
 import type { HypervisorConfig } from './hypervisor-config.ts';
 import { VmCreation } from './vm-creation.ts';
@@ -56,6 +56,17 @@ describe('what a crash has left', () => {
     await real('web', memoryFile(`web.${started(2)}.ram`));
     memoryFile(`web.${started(2)}.ram.arrived`);
     expect(await findOrphans(directories)).toEqual([]);
+  });
+
+  it('is asked for its state all at once, because each silent VMM costs a timeout', async () => {
+    await Promise.all([real('a', null), real('b', null)]);
+    const asked: string[] = [];
+    const { running } = await adoptVms(directories as HypervisorConfig, async (vm) => {
+      asked.push(vm);
+      await expect.poll(() => asked).toHaveLength(2);
+      return { vm, runState: 'failed', incarnation: null, vmmPid: null };
+    });
+    expect(running).toHaveLength(2);
   });
 
   it('is told with its VM, and whether that may have run', async () => {

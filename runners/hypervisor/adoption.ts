@@ -101,10 +101,9 @@ export async function adoptVms(
   const orphans = await findOrphans(config);
   const unreal = new Set(orphans
     .filter(({ kind }) => kind === 'directory' || kind === 'damaged').map(({ vm }) => vm));
-  for (const vm of await listVmDirectories(config.vmsDirectory)) {
-    if (unreal.has(vm)) continue;
-    const seen = await look(vm);
-    if (seen.runState === 'stopped') stopped.push(vm);
+  const vms = (await listVmDirectories(config.vmsDirectory)).filter((vm) => !unreal.has(vm));
+  for (const seen of await Promise.all(vms.map(look))) {
+    if (seen.runState === 'stopped') stopped.push(seen.vm);
     else running.push(seen);
   }
   return { running, stopped, orphans };

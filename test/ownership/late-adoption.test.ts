@@ -25,3 +25,18 @@ it.each([
   await reconciler.completeAdoption(vm);
   expect(openNics).toHaveBeenCalledTimes(openCount);
 });
+
+it('waits for all unresponsive VMMs at once, and adopts the others meanwhile', async () => {
+  const running = ['failed', 'failed', 'running'].map((runState, at) => ({ vm: `vm${at}`, runState }));
+  const timeout = Promise.withResolvers<object>();
+  const look = vi.fn(async (name: string) => (name === 'vm2' ? running[2] : timeout.promise));
+  const onAdopted = vi.fn();
+  const adopted = new OwnershipReconciler({
+    host: hostA, log: silent, world: { ledger: { readVm: async () => null } }, isHeld: () => false,
+    hypervisor: { adopt: async () => ({ running, stopped: [] }), look },
+  } as never, { turns: new VmMutex(), autonomy: { holds: async () => false } } as never).adopt().then(onAdopted);
+  await expect.poll(() => look).toHaveBeenCalledTimes(3);
+  expect(onAdopted).not.toHaveBeenCalled();
+  timeout.resolve({ runState: 'failed' });
+  await adopted;
+});

@@ -63,13 +63,19 @@ export class OwnershipReconciler {
   async adopt(): Promise<void> {
     const { hypervisor, log } = this.#context;
     const { running, stopped } = await hypervisor.adopt();
-    for (const vm of [...running.map((seen) => seen.vm), ...stopped]) {
+    const adopt = async (vm: VmName): Promise<void> => {
       const adopted = this.#parts.turns.take(vm, () => this.#adoptOne(vm)).catch((error) => {
         log.error({ vm, error: String(error) }, 'adoption failed; the VM is left as it is');
       });
       // A held VM may wait for an operator, and the others must not.
       if (!this.#context.isHeld(vm)) await adopted;
-    }
+    };
+    const { silent = [], responsive = [] } =
+      Object.groupBy(running, ({ runState }) => (runState === 'failed' ? 'silent' : 'responsive'));
+    // Each silent VMM costs a timeout, and after a lost lease all of a host's may be silent.
+    const waiting = Promise.all(silent.map(({ vm }) => adopt(vm)));
+    for (const vm of [...responsive.map((seen) => seen.vm), ...stopped]) await adopt(vm);
+    await waiting;
   }
 
   async #adoptOne(vm: VmName): Promise<void> {
