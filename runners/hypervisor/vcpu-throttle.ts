@@ -18,6 +18,7 @@ interface Thread {
   readonly id: string;
   readonly isVcpu: boolean;
   readonly isThrottled: boolean;
+  readonly isAsleep: boolean;
 }
 
 /** From the kernel: a VMM that was asked might name threads of others. */
@@ -27,12 +28,17 @@ async function threadsOf(vmmPid: number): Promise<readonly Thread[]> {
     const line = await readFile(`/proc/${vmmPid}/task/${id}/stat`, 'utf8').catch(() => '');
     const fields = line.slice(line.lastIndexOf(')') + 2).split(' ');
     const isVcpu = /^\d+ \((CPU \d+|ALL CPUs)\//.test(line);
-    return { id, isVcpu, isThrottled: fields[policyField] === deadlinePolicy };
+    const isThrottled = fields[policyField] === deadlinePolicy;
+    return { id, isVcpu, isThrottled, isAsleep: fields[0] !== 'R' };
   }));
 }
 
 const schedule = ({ id }: Thread, ...policy: readonly string[]): Promise<string> =>
   runProgram(['chrt', ...policy, '--pid', '0', id], { failure: 'engine/failed', timeoutMs: 5_000 });
+
+/** Without the reset a vCPU could make no thread, and QEMU ends when it can't. */
+const reserve = (thread: Thread, percent: number): Promise<string> => schedule(thread, '--deadline',
+  '--reset-on-fork', `--sched-runtime=${periodNs * percent / 100}`, `--sched-period=${periodNs}`);
 
 /**
  * Takes `percent` (1 to 99) of its time from each vCPU. Failure: engine/failed, where the kernel
@@ -45,12 +51,7 @@ export async function throttleVcpus(
   if (vcpus.length === 0 || vcpus.length > vcpuCount) {
     throw new CodedError('engine/failed', `${vcpus.length} threads for ${vcpuCount} vCPUs`);
   }
-  const runtimeNs = periodNs * (100 - percent) / 100;
-  for (const vcpu of vcpus) {
-    // Without the reset a vCPU could make no thread, and QEMU ends when it can't.
-    await schedule(vcpu, '--deadline', '--reset-on-fork',
-      `--sched-runtime=${runtimeNs}`, `--sched-period=${periodNs}`);
-  }
+  for (const vcpu of vcpus) await reserve(vcpu, 100 - percent);
 }
 
 /**
@@ -58,5 +59,10 @@ export async function throttleVcpus(
  */
 export async function releaseVcpus(vmmPid: number): Promise<void> {
   const throttled = (await threadsOf(vmmPid)).filter(({ isThrottled }) => isThrottled);
-  await Promise.all(throttled.map((thread) => schedule(thread, '--other')));
+  await Promise.all(throttled.map(async (thread) => {
+    // Linux 7.3 never frees the reservation of a thread that is released asleep, so shrink it
+    // first. A still smaller one could stall a vCPU that wakes up in between.
+    if (thread.isAsleep) await reserve(thread, 1).catch(() => undefined);
+    await schedule(thread, '--other');
+  }));
 }

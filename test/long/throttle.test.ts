@@ -2,11 +2,14 @@
  * A real guest that writes faster than its move may send, without consent to post-copy: slowed, it
  * arrives; and whatever ends the move gives it its time back.
  */
-import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
+import { spawn } from 'node:child_process';
+import { availableParallelism } from 'node:os';
+import { afterAll, afterEach, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { mib } from '../../contracts/units.ts';
 import type { GuestLoad } from '../../lab/bench/measure.ts';
 import { runCommand } from '../../lab/command.ts';
 import { processesOfLab } from '../../lab/processes.ts';
+import { releaseVcpus, throttleVcpus } from '../../runners/hypervisor/vcpu-throttle.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { MoveStage, stageMsMax, until } from '../support/move-stage.ts';
 import type { StageGuest } from '../support/move-stage.ts';
@@ -14,6 +17,20 @@ import type { StageGuest } from '../support/move-stage.ts';
 const load: GuestLoad = {
   dirtyBytesPerSecond: null, workingSetBytes: 16 * mib, order: 'random', pages: 'full' };
 const policy = { postCopy: 'never', bandwidthBytesPerSecond: 25_000_000 } as const;
+
+describeInLab('a paused vCPU', () => {
+  it('can be throttled and released more often than its reservations fit into the host', async () => {
+    const qemu = spawn('qemu-system-x86_64', ['-S', '-nodefaults', '-display', 'none', '-name', 'idle,debug-threads=on']);
+    onTestFinished(() => void qemu.kill('SIGKILL'));
+    const threads = () => runCommand(['ps', '-L', '-o', 'class=,state=,comm=', '-p', String(qemu.pid)]);
+    for (let round = 0; round <= 2 * availableParallelism(); round += 1) {
+      await expect.poll(threads, { timeout: 30_000 }).toMatch(/TS +S .*CPU/);
+      await throttleVcpus({ vmmPid: qemu.pid!, vcpuCount: 1 }, 50);
+      await expect.poll(threads).toMatch(/DLN +S /);
+      await releaseVcpus(qemu.pid!);
+    }
+  });
+});
 
 describeInLab('a guest that writes faster than the link', () => {
   let stage: MoveStage;
