@@ -5,7 +5,6 @@ import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { runCommand } from '../../lab/command.ts';
 import { commandIn } from '../../lab/processes.ts';
 import { installed } from '../../lab/stores/installed.ts';
-import { listCertificates } from '../../lib/pki/certificates.ts';
 import { retryOnError } from '../../lib/poll.ts';
 import { JoinedCluster } from '../support/joined-cluster.ts';
 import { describeInLab } from '../support/lab-needs.ts';
@@ -82,16 +81,13 @@ describeInLab('keys that are kept elsewhere', () => {
 
     await followed();
     await cluster.json(1, 'services', 'stop', ...here());
-    // The restore gives these services new keys.
-    const withoutOldKeys = (await listCertificates(join(cluster.dir(1), 'authority')))
-      .filter(({ identity }) => identity.role !== 'host').flatMap(({ serial }) => ['--without', serial]);
     const restore = ['init', '--key-file', file('copy.key', wrapped), ...cluster.flags(1, { api: true }), '--restore'];
     expect((await cluster.run(1, ...restore, at('first-root'))).stderr).toContain('different roots');
     await cluster.json(1, ...restore, at('behind'));
     expect((await cluster.run(1, 'cert', 'authority', 'rotate', '--replace')).stderr).toMatch(/could lock hosts out.*restored from a backup/s);
     await authority('switch', '--wait', '1m');
     console.info((await cluster.run(1, 'cert', 'authority', 'show')).stdout);
-    await authority('retire', '--wait', '1m', ...withoutOldKeys);
+    await authority('retire', '--wait', '1m');
     expect(readFileSync(keyPath(), 'utf8')).toBe(wrapped);
     const { path } = await cluster.json(1, 'cluster', 'backup', ...here());
     expect(readFileSync(path, 'latin1')).toMatch(new RegExp(`^novacron-backup 1 ${JSON.parse(wrapped).keyIds[0]} `));

@@ -178,10 +178,12 @@ async function catchUp(
     // In any case, because the others could form a majority beside the restored ledger.
     await revoke([...names.flatMap(controlIdentitiesOf),
       ...lostIdentities(unpacked).filter(({ role }) => role !== 'host')]);
-  } else if (!hasOwnKey && mayRevoke) {
-    await revoke(lostIdentities(unpacked));
-  } else if (!hasOwnKey) {
-    report('no host gave its revocation list, so the certificates of the lost machine stay valid; '
+  } else if (mayRevoke) {
+    // On the same machine, the other services get new keys, and a rotation would wait for the old.
+    const keptRoles = hasOwnKey ? ['host', 'web'] : [];
+    await revoke(lostIdentities(unpacked).filter(({ role }) => !keptRoles.includes(role)));
+  } else {
+    report('no host gave its revocation list, so the machine\'s former certificates stay valid; '
       + 'find them with `novacron cert list`, and revoke them by their serials');
   }
   return {
