@@ -143,3 +143,6 @@ export interface VmKey {
   /** Stored beside the files: the VM's `createdAtMs` and a digest of the key. */
   readonly id: string;
 }
+
+/** In the detail of `vm/locked` if the key is lost, and not just refused to this host. */
+export const unknownKeyText = 'a key that this ledger does not have';

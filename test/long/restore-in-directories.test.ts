@@ -6,6 +6,7 @@ import { editConfig } from '../../infra/cluster/edit-config.ts';
 import { imageDirectory } from '../../lab/compose.ts';
 import { vmmsBelow } from '../../lab/faults/watch.ts';
 import { placeGuestImage } from '../../lab/guest-image.ts';
+import { dropVault, vaultPaths } from '../../runners/hypervisor/encryption/vault.ts';
 import { JoinedCluster } from '../support/joined-cluster.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 
@@ -67,5 +68,21 @@ describeInLab('a cluster in directories', () => {
     await expect.poll(async () => (await on(2, 'status')).vms, soon).toEqual([{ vm: 'small', host: 'h2', state: 'running' }]);
     expect(guestVmms()).toEqual(vmms);
     expect(await on(2, 'migrate', 'small', '--to', 'h3', '--watch')).toMatchObject({ outcome: 'completed' });
+  }, stepMsMax);
+
+  it('names an encrypted VM whose key a rebuild has lost, until a migration has given it a new one', async () => {
+    const spec = { ...JSON.parse(readFileSync(file('vm.json'), 'utf8')), name: 'secret', encrypted: true, disks: [{ size: '16MiB' }] };
+    writeFileSync(file('secret.json'), JSON.stringify(spec));
+    await on(2, 'vm', 'create', '--spec', file('secret.json'), '--host', 'h3');
+    await cluster.json(2, 'services', 'stop', ...at(2));
+    const { token } = await cluster.json(3, 'init', '--adopt', '--no-api', ...at(3));
+    await cluster.json(2, 'join', token, '--adopt', ...at(2));
+    const status = async () => (await cluster.run(3, 'status', '--config', join(cluster.dir(3), 'etc/operator.json'))).stdout;
+    await expect.poll(status, soon).toMatch(/migrate the VM live before this host reboots.*: secret/);
+    expect(await on(3, 'migrate', 'secret', '--to', 'h2', '--watch')).toMatchObject({ outcome: 'completed' });
+    await on(3, 'vm', 'stop', 'secret', '--grace', '0');
+    await dropVault(vaultPaths(join(cluster.dir(2), 'host/vms/secret')));
+    await on(3, 'vm', 'start', 'secret');
+    await expect.poll(status, soon).not.toContain('the ledger lacks');
   }, stepMsMax);
 });

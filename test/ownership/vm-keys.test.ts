@@ -1,10 +1,15 @@
 /** Who gets the key of an encrypted VM from a real ledger, and what a project demands. */
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { writeRecord } from '../../client/ledger/records.ts';
 import { projectEntry } from '../../contracts/api/project.ts';
 import { vmName, type HostName, type Identity } from '../../contracts/identity.ts';
 import type { LedgerKeeping } from '../../contracts/ledger-group.ts';
 import type { Ledger, LedgerEvent } from '../../contracts/ownership.ts';
+import { LostKeys } from '../../runners/host/health/lost-keys.ts';
+import { vaultPaths } from '../../runners/hypervisor/encryption/vault.ts';
 import { deriveVmKey } from '../../runners/ledger/records/vm-keys.ts';
 import {
   asHost, control, facts, hostA, hostB, hostKey, moveId, must, servedLedger, spec, vm,
@@ -103,4 +108,25 @@ it('refuses a new VM that is not encrypted in a project that demands it', async 
   expect(await as(control).propose([{ kind: 'create', vm, host: hostA, spec: base }])).toMatchObject(
     [{ accepted: false, code: 'project/refused', reason: expect.stringContaining('encrypted: true') }]);
   await propose({ kind: 'create', vm, host: hostA, spec: { ...base, encrypted: true } });
+});
+
+it('has a host name the VM whose key a rebuilt ledger lacks, but not one that is only refused', async () => {
+  const [first, rebuilt] = [await site(), await site()];
+  for (const { propose } of [first, rebuilt]) await propose({ kind: 'create', vm, host: hostA, spec: spec({ encrypted: true }) });
+  const paths = vaultPaths(mkdtempSync(join(tmpdir(), 'novacron-keys-')));
+  onTestFinished(() => rmSync(paths.directory, { recursive: true }));
+  mkdirSync(paths.vault);
+  writeFileSync(paths.key, '');
+  writeFileSync(paths.keyId, (await first.keyOn(hostA)).id);
+  const keys = { fetch: first.keyOn.bind(null, hostA) };
+  const lost = new LostKeys({ names: async () => [vm, other], paths: () => paths, keys } as never);
+  const problemsAt = (hour: number) => lost.update(hour * 3_600_000).then(() => lost.problems.join());
+  expect(await problemsAt(0)).toBe('');
+  keys.fetch = rebuilt.keyOn.bind(null, hostA);
+  expect(await problemsAt(1)).toMatch(new RegExp(`migrate the VM live.*: ${vm}$`));
+  keys.fetch = () => Promise.reject(new Error('the ledger is down'));
+  rmSync(paths.key);
+  expect(await problemsAt(2)).toContain('recover the VM');
+  keys.fetch = first.keyOn.bind(null, hostA);
+  expect(await problemsAt(3)).toBe('');
 });

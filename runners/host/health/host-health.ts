@@ -24,10 +24,12 @@ import type { Restores } from '../recovery/restore/restores.ts';
 import { databaseProblems } from './database.ts';
 import { FailedUnits, showUnits } from './failed-units.ts';
 import { HealthReporter } from './health-reporter.ts';
+import { LostKeys } from './lost-keys.ts';
 import { NetworkKeeper, type VmNetwork } from './network-keeper.ts';
 
 /** systemd is asked by starting a program, which is too costly for every health check. */
 const systemdEveryMs = 10_000;
+const keysEveryMs = 10_000;
 
 type Problems = readonly string[];
 type Checks = Readonly<Record<string, HealthCheck>>;
@@ -75,6 +77,7 @@ export class HostHealth {
   readonly #network: NetworkKeeper;
   readonly #reporter: HealthReporter;
   readonly #pointServers: PointServers;
+  readonly #lostKeys: LostKeys;
   readonly #closed = new AbortController();
   #ofSystemd: { readonly units: Problems; readonly scopes: Problems } = { units: [], scopes: [] };
 
@@ -88,6 +91,7 @@ export class HostHealth {
     });
     this.#reporter = new HealthReporter({ ledger, log, isEdge: config.edge });
     this.#pointServers = new PointServers(context, restores);
+    this.#lostKeys = new LostKeys(hypervisor);
     const devices = ['/dev/net/tun', '/dev/userfaultfd',
       ...config.accelerator === 'kvm' ? ['/dev/kvm'] : [],
       ...config.vhostNet ? ['/dev/vhost-net'] : []].filter((path) => existsSync(path));
@@ -98,6 +102,7 @@ export class HostHealth {
       files: failsWith(() => this.#lostFiles()),
       devices: failsWith(() =>
         devices.filter((path) => !existsSync(path)).map((path) => `${path} is gone`)),
+      keys: failsWith(() => this.#lostKeys.problems),
       units: failsWith(() => this.#ofSystemd.units),
       scopes: failsWith(() => this.#ofSystemd.scopes),
       [databaseCheck]: failsWith(() => databaseProblems(config.name, config.tls.caPath)),
@@ -110,6 +115,7 @@ export class HostHealth {
   /** Starts reporting these checks and `others` to the ledger. */
   start(others: Checks): void {
     void this.#followSystemd();
+    void this.#followKeys();
     void this.#pointServers.run(this.#closed.signal);
     void this.#reporter.run({ ...this.checks, ...others }, this.#closed.signal);
   }
@@ -144,6 +150,15 @@ export class HostHealth {
     }));
     return [...existsSync(socket) ? [] : [`${socket} was deleted: restart the runner`],
       ...ofVms.flat()];
+  }
+
+  async #followKeys(): Promise<void> {
+    const { signal } = this.#closed;
+    while (!signal.aborted) {
+      // The check `files` reports a directory that cannot be read.
+      await this.#lostKeys.update(performance.now()).catch(() => undefined);
+      await sleep(keysEveryMs, undefined, { signal }).catch(() => undefined);
+    }
   }
 
   async #followSystemd(): Promise<void> {

@@ -20,7 +20,7 @@ import {
 
 export type KeySource = LedgerKeeping['readVmKey'];
 
-const readKeyId = ({ keyId }: VaultPaths): Promise<string> => readFile(keyId, 'utf8');
+export const readKeyId = ({ keyId }: VaultPaths): Promise<string> => readFile(keyId, 'utf8');
 
 export const sealedKeyPath = ({ directory }: VmPaths): string => join(directory, 'key.sealed');
 

@@ -5,7 +5,7 @@
 import { createHmac, hash, randomBytes } from 'node:crypto';
 import { CodedError } from '../../../contracts/failures.ts';
 import type { HostName, VmName } from '../../../contracts/identity.ts';
-import type { VmKey } from '../../../contracts/ledger-group.ts';
+import { unknownKeyText, type VmKey } from '../../../contracts/ledger-group.ts';
 import type { LedgerCore } from '../core.ts';
 import { mayEncrypt, mayUnlock } from '../host-sight.ts';
 
@@ -48,6 +48,6 @@ export async function vmKeyFor(
   const found = deriveVmKey(await rootSecret(core), vm, Number.parseFloat(keyId));
   // Comparing hashes keeps the time of the answer from revealing the id.
   if (hash('sha256', found.id) === hash('sha256', keyId)) return found;
-  throw new CodedError('vm/locked', `the files of ${vm} on ${host} need a key that this ledger `
-    + 'does not have; they were made under another one, or their file key-id is damaged');
+  throw new CodedError('vm/locked', `the files of ${vm} on ${host} need ${unknownKeyText}; `
+    + 'they were made under another one, or their file key-id is damaged');
 }
