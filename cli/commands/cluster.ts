@@ -246,15 +246,14 @@ export async function openMachine(context: Context, options: Options): Promise<M
 }
 
 async function start(
-  context: Context, options: Options, action: 'startServices' | 'restartServices',
+  context: Context, options: Options, action: 'resumeServices' | 'restartServices',
 ): Promise<CommandResult> {
   const machine = await openMachine(context, options);
   requireNoOpenRestore(machine.layout);
-  const { servicesOf, [action]: begin } = await loadServices();
+  const { [action]: begin } = await loadServices();
   const { awaitServices } = await import('../../infra/cluster/readiness.ts');
-  await begin(machine);
+  const services = await begin(machine);
   await awaitServices(machine, reporter(context), machine.host.edge);
-  const services = servicesOf(machine);
   return {
     exitCode: exitCodes.ok, fields: { services }, lines: [`running: ${services.join(', ')}`] };
 }
@@ -330,7 +329,7 @@ export function addClusterCommands(program: Command, context: Context): void {
     .description('start, stop or restart the services that `init` or `join` set up here');
   act(services.command('start').description('start them and wait until they work')
     .option('--dir <dir>', 'as given to `init` or `join`'),
-  (options: Options) => start(context, options, 'startServices'));
+  (options: Options) => start(context, options, 'resumeServices'));
   act(services.command('restart').description('restart them after an edit; VMs keep running')
     .option('--dir <dir>', 'as given to `init` or `join`'),
   (options: Options) => start(context, options, 'restartServices'));

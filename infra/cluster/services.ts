@@ -293,16 +293,28 @@ export async function isOutdated(supervisor: Supervisor, service: Service): Prom
 export const runnerSocket = ({ layout }: Machine): string => join(layout.run, 'host.sock');
 
 /** Starts the services, and lets the runner boot guests that a shutdown powered off. */
-export async function startServices(machine: Machine): Promise<void> {
+export async function startServices(
+  machine: Machine, except: readonly Service[] = [],
+): Promise<void> {
   rmSync(join(machine.layout.run, shutdownFlagName), { force: true });
   await adaptAppArmor(machine);
-  await supervisorOf(machine).start();
+  await supervisorOf(machine).start(except);
 }
 
-/** Restarts these services, or all, and starts any other that is not running. */
-export async function restartServices(machine: Machine, only?: readonly Service[]): Promise<void> {
-  await supervisorOf(machine).restart(only);
-  await startServices(machine);
+/** Starts and returns the services, except a control worker that the operator has disabled. */
+export async function resumeServices(machine: Machine): Promise<readonly Service[]> {
+  const supervisor = supervisorOf(machine);
+  // After a new installation of the package, all units are disabled.
+  const isUnwanted = machine.founder !== null
+    && await supervisor.isDisabled('control') && !await supervisor.isDisabled('runner');
+  await startServices(machine, isUnwanted ? ['control'] : []);
+  return servicesOf(machine).filter((service) => service !== 'control' || !isUnwanted);
+}
+
+/** Restarts the services that run, and resumes the others. */
+export async function restartServices(machine: Machine): Promise<readonly Service[]> {
+  await supervisorOf(machine).restart();
+  return resumeServices(machine);
 }
 
 /** Powers the guests down; they boot again when the services start. */

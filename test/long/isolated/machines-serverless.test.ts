@@ -103,6 +103,8 @@ describeInLab('a control worker that Temporal starts', () => {
     expect(await h1.novacron(`${register}.other`)).toMatchObject({ failure: { code: 'serverless/refused' } });
     await h1.run(`novacron vm create web --image ${await tier.placeSmallGuest()} --memory 192M --host h1`);
     await h1.run('systemctl disable --now novacron-control');
+    expect(await h1.run('novacron services start')).not.toContain('control');
+    expect((await h1.attempt('systemctl is-active novacron-control')).stdout).toContain('inactive');
     await tier.guestAddress();
     await expect.poll(async () => {
       const running = await invocations();
