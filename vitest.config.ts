@@ -4,22 +4,28 @@
  * (`npm run test:cluster`), `long` what takes minutes (`npm run test:long`), `models` TLC over
  * docs/models (`npm run models`). The gate runs `e2e` and `long-isolated` with no route out.
  */
-import { globSync, readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { defineConfig } from 'vitest/config';
+import { filesWithLongCases } from './infra/release/long-cases.ts';
 
 const exclude = ['**/node_modules/**', 'build/**', 'dist/**', 'native/**', '.cache/**'];
 /** These start servers, VMs or network namespaces. */
 const heavy = ['test/e2e/**/*.test.ts', 'test/workflows/**/*.test.ts', 'test/cluster/**/*.test.ts',
   'test/long/**/*.test.ts', 'test/models/**/*.test.ts'];
-const withLongCases = globSync('test/{e2e,workflows}/*.test.ts')
-  .filter((file) => readFileSync(file, 'utf8').includes('/it-long.ts'));
+const withLongCases = filesWithLongCases(import.meta.dirname);
 
 // vitest reads its configuration as a default export.
 export default defineConfig({
   test: {
     // By itself vitest leaves a core to its main process, which hardly needs one.
     maxWorkers: Math.max(2, availableParallelism() - 1),
+    // For `npm run coverage`. Workflows and the web page run from bundles, which it cannot see.
+    coverage: {
+      include: ['{activities,cli,client,cloud-adapters,contracts,lib,placement,runners}/**/*.ts',
+        'infra/{cluster,doctor,monitoring,temporal}/**/*.ts'],
+      exclude: ['**/*.test.ts', '**/*.d.ts'],
+      autoAttachSubprocess: true, reportOnFailure: true, reporter: ['lcov'],
+    },
     projects: [
       {
         test: {

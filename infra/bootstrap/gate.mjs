@@ -74,7 +74,8 @@ const reasonsIn = (text) =>
   text.split('\n').filter((line) => skipPattern.test(line)).map((line) => line.trim());
 
 const cargoTests = async () => {
-  const args = ['test', ...releaseWords, '--workspace', '--no-fail-fast'];
+  // A test that skips itself passes, and says so only in its output.
+  const args = ['test', ...releaseWords, '--workspace', '--no-fail-fast', '--', '--show-output'];
   const { code, text } = await run('cargo', args, native);
   const sum = (pattern) =>
     [...text.matchAll(pattern)].reduce((total, [, count]) => total + Number(count), 0);
@@ -86,7 +87,7 @@ const cargoTests = async () => {
     // A crate that does not compile reports no failed test.
     failed: code !== 0 && failed === 0 ? 1 : failed, tests: [],
     reasons: [...reasonsIn(text), ...ignored],
-    failures: [...text.matchAll(/^---- (\S+) stdout ----$/gm)].map(([, name]) => name),
+    failures: [...text.matchAll(/^test (.+) \.\.\. FAILED$/gm)].map(([, name]) => name),
   };
 };
 

@@ -5,34 +5,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { installLocked } from './node-packages.mjs';
 import { cache, root } from './paths.mjs';
-import { SetupError, findProgram, runProgram } from './process.mjs';
+import { SetupError, runProgram } from './process.mjs';
 import { fromPypi } from './python.mjs';
 import { requireTool } from './requirements.mjs';
 import { goFlags, goInstall } from './temporal.mjs';
 import { selectsIsolatedTest } from './test-filters.mjs';
+import { fromCondaForge, toolStep, tools } from './tools.mjs';
 
-const tools = join(cache, 'sdk');
 const documentPath = 'sdk/openapi.json';
-
-/** A step that installs pinned `packages` into a folder of its own. */
-const toolStep = (program, packages, install) => ({
-  name: program, after: ['system packages'], inputs: { paths: [], words: packages },
-  outputs: [join(tools, program, 'bin', program)],
-  run: async (context) => {
-    rmSync(join(tools, program), { recursive: true, force: true });
-    await install(join(tools, program), packages, context);
-  },
-});
-
-const fromCondaForge = (folder, packages, context) => {
-  if (!findProgram('micromamba')) {
-    throw new SetupError(`${packages[0]} comes from conda-forge: install micromamba and try again`);
-  }
-  return runProgram('micromamba', [
-    'create', '--yes', '--prefix', folder, '--override-channels', '--channel', 'conda-forge',
-    ...packages,
-  ], context);
-};
 
 const fromGo = (folder, [module], context) => goInstall(module, join(folder, 'bin'), context);
 
@@ -100,11 +80,13 @@ const goStep = {
   },
 };
 
+const fetchCrates = async (folder, context) => void await runProgram('cargo',
+  ['fetch', '--locked', '--target', 'host-tuple'], inFolder(folder, context));
+
 /** Its build script generates the client. */
 const rustStep = {
   name: 'Rust SDK', after: [documentStep.name],
-  run: async (context) => void await runProgram('cargo',
-    ['fetch', '--locked', '--target', 'host-tuple'], inFolder('sdk/rust', context)),
+  run: (context) => fetchCrates('sdk/rust', context),
 };
 
 /** Builds into the folder layout that `tofu init -plugin-dir` reads. */
@@ -195,10 +177,7 @@ const tofuStep = toolStep('tofu', ['opentofu=1.11.5', 'kubernetes-server=1.34.3'
 const cratesStep = {
   name: 'all crates', after: ['system packages'],
   run: async (context) => {
-    for (const folder of ['native', 'native/function']) {
-      await runProgram('cargo', ['fetch', '--locked', '--target', 'host-tuple'],
-        inFolder(folder, context));
-    }
+    for (const folder of ['native', 'native/function']) await fetchCrates(folder, context);
   },
 };
 

@@ -17,6 +17,7 @@ const nextPrograms = {
   demo: [isCheckout ? 'lab/demo/main.ts' : 'lab/demo/main.js'],
   package: ['infra/package/main.ts'],
   release: ['infra/release/main.ts'],
+  coverage: ['infra/release/coverage/main.ts'],
   // Its steps do all the work.
   sdk: null,
   bench: ['cli/main.ts', 'bench'],

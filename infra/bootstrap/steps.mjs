@@ -18,7 +18,8 @@ import { storeSteps } from './stores.mjs';
 import { installSystemPackages } from './system-packages.mjs';
 import { temporalServerStep } from './temporal-server.mjs';
 import { ensureTemporal } from './temporal.mjs';
-import { selectsIsolatedTest } from './test-filters.mjs';
+import { selectsIsolatedTest, selectsLongTest } from './test-filters.mjs';
+import { rustCoverageStep, trainingStep } from './tools.mjs';
 
 /** TLC, the checker of the models in docs/models, as Maven Central has it. */
 const tlc = {
@@ -285,6 +286,7 @@ const mirrorSteps = [
 const longTestSteps = (filters) => [
   ...mirrorSteps.filter(({ tests }) => selectsIsolatedTest(filters, tests)),
   ...integrationTestSteps(filters),
+  ...selectsLongTest(filters, ['training']) ? [trainingStep] : [],
 ];
 
 /** The simulators need no VM and no system package, except for their native engines. */
@@ -298,7 +300,7 @@ const stepsOfPart = {
   attack: () => scriptSteps,
   // Each of its steps does its own set-up.
   release: () => scriptSteps,
-  fuzz: () => compilerSteps,
+  fuzz: () => [...compilerSteps, 'zstd binding'],
   histories: () => addonSteps,
   sdk: () => [...scriptSteps, 'zstd binding'],
   package: () =>
@@ -313,6 +315,9 @@ const installedSteps = ['kernel', 'system packages', 'Temporal', 'guest image'];
  * prerequisites. `args` are those of the program that runs next.
  */
 export const stepsFor = ({ purpose, args = [] }) => {
+  if (purpose === 'coverage') {
+    return [...stepsFor({ purpose: 'test' }), ...args.includes('rust') ? [rustCoverageStep()] : []];
+  }
   const names = isCheckout ? stepsOfPart[purpose]?.(args) : installedSteps;
   // These demos and benchmarks build a package, which the others need not wait for.
   const onMachines = {

@@ -1,15 +1,9 @@
 /** Judges a step by its standard output and exit code. Pure. */
-import type { Line } from './record.ts';
+import { linesOf } from '../../lab/faults/results.ts';
+import { line, type Line } from './record.ts';
 import type { Step } from './steps.ts';
 
-export const jsonLinesIn = (output: string): Line[] =>
-  output.split('\n').filter((line) => line.startsWith('{')).flatMap((line) => {
-    try {
-      return [JSON.parse(line) as Line];
-    } catch {
-      return [];
-    }
-  });
+export const jsonLinesIn = (output: string): Line[] => linesOf(output, line);
 
 /** A benchmark has figures in any line. */
 export function linesToKeep({ command }: Step, lines: readonly Line[]): Line[] {

@@ -9,7 +9,7 @@ const attempt = z.object({
   step: z.string(), source: z.string(), commit: z.string(), startedAt: z.iso.datetime(),
 });
 
-const line = z.record(z.string(), z.unknown());
+export const line = z.record(z.string(), z.unknown());
 export type Line = z.infer<typeof line>;
 
 const result = attempt.extend({

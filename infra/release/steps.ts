@@ -1,7 +1,7 @@
 /** What a release runs. A step is the unit that is resumed, so long work is cut into many. */
-import { globSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { globSync } from 'node:fs';
 import { victims } from '../../lab/faults/cells.ts';
+import { filesWithLongCases } from './long-cases.ts';
 import type { Line } from './record.ts';
 
 export interface Step {
@@ -50,11 +50,8 @@ export const stepOfTest = (file: string): string => file.replaceAll(/^test\/|\.t
 
 /** One for each file that the gate leaves out, or runs without its long cases. */
 function testSteps(root: string): Step[] {
-  const filesIn = (folders: string): string[] =>
-    globSync(`test/{${folders}}/**/*.test.ts`, { cwd: root }).sort();
-  const withLongCases = filesIn('e2e,workflows')
-    .filter((file) => readFileSync(join(root, file), 'utf8').includes('/it-long.ts'));
-  return [...withLongCases, ...filesIn('cluster,long,models')].map((file) => ({
+  const whole = globSync('test/{cluster,long,models}/**/*.test.ts', { cwd: root }).sort();
+  return [...filesWithLongCases(root), ...whole].map((file) => ({
     name: stepOfTest(file),
     command: `${scriptOfFolder[file.split('/')[1]!] ?? 'test:long'} ${file}`,
   }));
@@ -64,6 +61,7 @@ function testSteps(root: string): Step[] {
 export const releaseSteps = (root: string): Step[] => [
   { name: 'gate', command: 'ready' },
   ...testSteps(root),
+  ...['typescript', 'rust'].map((one) => ({ name: `coverage/${one}`, command: `coverage ${one}` })),
   ...Object.entries({ pbft: 200, raft: 50, ledger: 100, gossip: 3 }).map(([engine, seeds]) =>
     ({ name: `sim/${engine}`, command: `sim --engine ${engine} --seeds ${seeds} --seed SEED` })),
   { name: 'sim/attacks', command: 'attack --calm-minutes 30 --seed SEED' },

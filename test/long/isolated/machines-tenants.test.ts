@@ -34,7 +34,7 @@ describeInLab('tenants on installed machines', () => {
     ['busybox', 'nc', '-w', '3', await tier.guestAddress(guest), '6379']), { input: `${line}\r\nQUIT\r\n` }).catch(() => '');
   const untilRedis = (guest: number, line: string, reply: string) => expect.poll(() => redis(guest, line), patiently).toContain(reply);
   const filesWith = async (marker: string) => (await Promise.all([h1, h2].map((machine) =>
-    machine.run('grep -rlsF -D skip -f - /var/lib/novacron* /var/log /var/tmp /etc/novacron || true', marker)))).join('');
+    machine.run('grep -rlsF -D skip -f - /var/lib/novacron* /var/log /var/tmp /etc/novacron || [ $? = 1 ]', marker)))).join('');
 
   it('creates and migrates an encrypted VM, which starts again after a reboot of its host', async () => {
     const marker = newMarker();
