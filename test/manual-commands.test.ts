@@ -17,7 +17,7 @@ const programs = [describeProgram(), hostProgram(), ledgerProgram()];
 
 /** Commands of shell blocks and after prompts, and spans of code in the prose, without comments or `sudo`. */
 function commandsIn(page: string): { line: string; isBlock: boolean }[] {
-  const prompted = page.matchAll(/^ *(?:\$|h\d#) (novacron (?:.*\\\n)*.*)/gm);
+  const prompted = page.matchAll(/^ *(?:\$|h\d#) (novacron[ -](?:.*\\\n)*.*)/gm);
   const blocks = [...page.matchAll(/^ *```(?:sh|bash).*\n([^]*?)^ *```/gm), ...prompted]
     .flatMap(([, text = '']) => text.replaceAll('\\\n', '').split('\n'));
   const spans = [...page.replaceAll(/^ *```[^]*?^ *```/gm, '').matchAll(/`([^`]+)`/g)].map(([, text = '']) => text);
@@ -62,14 +62,14 @@ function problemsOf(page: string): string[] {
     const inCheckout = words.find((word) => /^(infra|runners|examples|training|native)\//.test(word));
     if (isBlock && inCheckout !== undefined) return [`${line}: ${inCheckout} is a path of the checkout`];
     const program = programs.find((one) => one.name() === first);
-    if (program === undefined) return isBlock && first.startsWith('novacron') ? [`${line}: no such program`] : [];
+    if (program === undefined) return isBlock && first.startsWith('novacron') && !(first in commands) ? [`${line}: no such program`] : [];
     const word = unknownWord(program, words);
     return word === undefined ? [] : [`${line}: ${word} is unknown`];
   })];
 }
 
 it('installs each program that is checked here', () => {
-  const names = programs.map((program) => program.name());
+  const names = [...programs.map((program) => program.name()), 'novacron-relay'];
   expect(Object.keys(commands)).toEqual(names);
   expect(Object.keys(JSON.parse(read('package.json')).bin)).toEqual(names);
 });

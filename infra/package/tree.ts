@@ -23,6 +23,7 @@ export const assets = [
 export const commands = {
   'novacron': 'cli/main.js', 'novacron-host': 'runners/host/local-cli.js',
   'novacron-ledger': 'runners/ledger/main.js',
+  'novacron-relay': 'runners/data-plane/relay-command.js',
 };
 
 /** Starts the script on the package's own Node, whichever Node is on PATH. */

@@ -1,12 +1,13 @@
 /** How the two ends of `novacron-relay` find each other; an echo stands for the target's QEMU. */
 import { once } from 'node:events';
-import { mkdtemp, rm } from 'node:fs/promises';
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { createConnection, createServer } from 'node:net';
 import type { Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { scriptPath } from '../../lib/installation.ts';
 import { freePort } from '../../runners/free-port.ts';
 import { Relays } from '../support/relays.ts';
 
@@ -42,6 +43,15 @@ describe('the ends of a relay', () => {
     await startTarget();
     await startSource(doorPort);
     door.close();
+    expect(await echoed()).toBe('QEVM');
+  });
+
+  it('read comments and relative paths in the host\'s file, as the installed command', async () => {
+    const path = join(dir, 'h1.json');
+    await writeFile(path, `# Edited by hand.\n${(await readFile(path, 'utf8')).replaceAll(`${dir}/`, '')}`);
+    await startTarget();
+    relays.command = [process.execPath, scriptPath('runners/data-plane/relay-command.ts')];
+    await startSource();
     expect(await echoed()).toBe('QEVM');
   });
 

@@ -24,6 +24,7 @@ export interface RelayPair {
 }
 
 export class Relays {
+  command: readonly [string, ...string[]] = [relayProgram];
   readonly #dir: string;
   readonly #ends: RelayEnd[] = [];
 
@@ -73,7 +74,7 @@ export class Relays {
 
   async #startEnd(host: string, words: readonly string[]): Promise<RelayEnd> {
     const all = [...words, '--host', join(this.#dir, `${host}.json`), '--json'];
-    const child = spawn(relayProgram, all, { stdio: ['ignore', 'pipe', 'inherit'] });
+    const child = spawn(this.command[0], [...this.command.slice(1), ...all], { stdio: ['ignore', 'pipe', 'inherit'] });
     const lines = createInterface({ input: child.stdout });
     let last: RelayFigures = {};
     lines.on('line', (line) => { last = JSON.parse(line) as RelayFigures; });
