@@ -111,7 +111,7 @@ const rootCommand = (): Command => new Command('novacron')
   .version(version, '-V, --version', 'print the version')
   .option('--json', 'print the result as one JSON object, the last line of stdout')
   .option('--config <file>', 'configuration file; default: NOVACRON_CONFIG, '
-    + '~/.config/novacron/config.json, /etc/novacron/operator.json, then the demo\'s')
+    + '~/.config/novacron/config.json, your login, /etc/novacron/operator.json, then the demo\'s')
   .enablePositionalOptions(false)
   .showSuggestionAfterError();
 

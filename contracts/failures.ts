@@ -244,8 +244,8 @@ export const failures = {
     'Extract one that you need with `qemu-img convert -l SNAPSHOT` from the named file.'),
   'disk/full': row('A disk is full', false, 'operator', 'Free some space, then retry.'),
   'restore/unhealthy': row('A restored VM did not pass its health checks', false, 'operator',
-    'Check the named service and the plan\'s `timeout`. `novacron restore VM --as NAME` gives you '
-      + 'a copy to inspect.'),
+    'Check the named service and the plan\'s `timeout`. `novacron restore VM --point latest '
+      + '--as NAME` gives you a copy to inspect.'),
   'restore/skipped': row('A VM of an earlier boot group did not come up', false, 'operator',
     'Correct that VM\'s failure first.'),
   'restore/fill': row('The disks of a restored VM could not be filled', false, 'operator',
@@ -452,7 +452,7 @@ export const failures = {
     'VMs keep running. Remove the named obstacle, and repeat the command to complete it.'),
   'schedule/unknown': row('No such schedule', false, 'requester', 'See `novacron schedule list`.'),
   'schedule/exists': row('A schedule of that name exists', false, 'requester',
-    'Choose another name with --name, or delete that schedule first.'),
+    'Choose another name with --name, change its times with --update, or delete it first.'),
   'schedule/busy': row('The previous firing is still running', false, 'requester',
     'Wait for it or cancel it; `novacron schedule show NAME` has the commands.'),
   'project/unknown': row('No project of that name', false, 'requester',

@@ -15,7 +15,7 @@ const drillCountMax = 50;
 const clusterAccess = z.strictObject({
   name: nameField(40, 'east'),
   url: textField(/^(https:\/\/[^\s@]+|http:\/\/(127\.0\.0\.1|localhost|\[::1\])(:\d+)?\/?)$/,
-    'an https URL without a password, e.g. https://east.example.net:7480 (http only on loopback)'),
+    'an https URL without a password, e.g. https://east.example.net:7443 (http only on loopback)'),
   tokenPath: pathField,
   caPath: optional(pathField),
 });

@@ -47,7 +47,8 @@ export async function scheduleProblems(
     if (madeFor !== undefined && created.get(madeFor.vm) !== madeFor.createdAtMs) {
       const { vm } = madeFor;
       return { name, action, problem: created.has(vm)
-        ? `it was made for an earlier ${vm}; delete it, or create it again` : `${vm} is deleted` };
+        ? `it was made for an earlier ${vm}; delete it, and create it again if you need it`
+        : `${vm} is deleted` };
     }
     return failed.has(latest) ? { name, action, problem: 'its latest firing failed' } : [];
   });

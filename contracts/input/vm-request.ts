@@ -56,7 +56,7 @@ const sharedVolume = z.strictObject({
   kind: z.literal('shared', `"shared". ${unfenced}`),
   name: nameField(40, 'db-root'),
   server: z.strictObject({
-    name: nameField(40, 'store1'), address: ipAddress, port: countField(1, 65_535, 7430),
+    name: nameField(40, 'store1'), address: ipAddress, port: countField(1, 65_535, 7500),
   }),
 });
 

@@ -28,7 +28,7 @@ const files = [
 const preface = [
   'A process reads the file named by `--config` or `NOVACRON_CONFIG`; the systemd units use',
   '`/etc/novacron`. The command line also looks for `~/.config/novacron/config.json`,',
-  '`/etc/novacron/operator.json` and a running demo, in that order.',
+  'the file of `novacron login`, `/etc/novacron/operator.json` and a running demo, in that order.',
   '',
   'Files are YAML or JSON, [written like VM specs](vm-spec.md#file-format). Relative paths start',
   'from the file\'s folder (for the TLS proxy, from the working directory).',

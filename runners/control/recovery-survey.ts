@@ -85,7 +85,8 @@ async function readBranches(store: Repository, entry: VmEntry | null, { vm, repo
     || (await store.listBranches(known.id)).some((one) => copyMarkOf(one) !== undefined));
   if (entry !== null && (!isFromHere || replicatingHost(entry) === null)) {
     throw new CodedError('vm/exists', `this site has a VM ${vm} that is not from ${repository}; `
-      + `delete it, or boot a copy with \`novacron restore ${vm} --from ${repository} --as NAME\``);
+      + `delete it, or boot a copy with \`novacron restore ${vm} --from ${repository} `
+      + '--point latest --as NAME`');
   }
   const id = known?.id ?? vm;
   const { own, earlier } = await readHistory(store, id, entry).catch((error: unknown) => {

@@ -35,7 +35,7 @@ api:
   tlsSecret: ""
   # Holds the same five files, with the certificate operator/api.
   secret: novacron-api
-  # Tokens, templates and the audit log. The claim outlives the release.
+  # The API server's state, with the audit log. The claim outlives the release.
   storage: {size: 10Gi, className: ""}
   # Further keys of api.json, and of its command-line configuration.
   config: {}

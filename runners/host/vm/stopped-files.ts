@@ -23,7 +23,7 @@ export async function stoppedFiles(
     await Promise.all([hypervisor.spec(vm), hypervisor.identity(vm)]);
   if (sharedDisks(spec).length > 0) {
     throw new CodedError('input/invalid', `${vm} has shared volumes; export a copy from `
-      + `\`novacron restore ${vm} --as COPY\`, which has local disks`);
+      + `\`novacron restore ${vm} --point latest --as COPY\`, which has local disks`);
   }
   const paths = hypervisor.paths(vm);
   requireRestoreComplete(vm, paths);
