@@ -35,6 +35,7 @@ export function restoredSummary(restored: Restored): Summary {
     lines: [
       '', `Restored from the backup of ${timeText(takenAtMs)}. The hosts report what became of`,
       'their VMs; other changes and audit records since then are lost.',
+      'The services have new certificates. Replace any copy, such as in a serverless function.',
       ...warnings.map((warning) => `warning: ${warning}`), ...replacedLines(restored),
       ...hosts.length === 0 || heardHosts.length > 0 ? []
         : ['warning: no host gave its revocation list. Revoke again what you revoked since.'],

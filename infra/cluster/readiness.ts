@@ -52,7 +52,9 @@ async function founderObstacle(machine: Machine): Promise<Obstacle | null> {
   const down = parts.find(({ problem }) => problem !== null);
   if (down === undefined) return machine.founder?.api ? apiObstacle(machine) : null;
   const service = servicesOf(machine).find((name) => name.startsWith(down.name)) ?? 'control';
-  return { service, problem: down.problem ?? '' };
+  const advice = service === 'control' && await supervisorOf(machine).isDisabled(service)
+    ? '; unless a function replaces it, run `systemctl enable --now novacron-control`' : '';
+  return { service, problem: `${down.problem ?? ''}${advice}` };
 }
 
 /** Something that only the operator can provide, and for which a service waits without limit. */

@@ -18,5 +18,6 @@ const at = words.slice(0, -1).indexOf('--host');
 const path = at < 0 ? '/etc/novacron/host.json' : words.splice(at, 2)[1]!;
 const credentials = JSON.stringify(configOrExit(() => readConfigFile({ path, schema })));
 // Through a pipe, so that no file is left behind.
+const script = 'exec "$@" --host <(printf %s "$0")';
 process.execve!('/bin/bash',
-  ['bash', '-c', 'exec "$@" --host <(printf %s "$0")', credentials, relay, ...words], process.env);
+  ['bash', '--norc', '-c', script, credentials, relay, ...words], process.env);

@@ -33,7 +33,7 @@ describeInLab('keys that are kept elsewhere', () => {
     await runCommand(['softhsm2-util', '--init-token', '--free', '--label', 'vms', '--pin', pin, '--so-pin', 'officer']);
     await cluster.lab.start({ name: 'vault', namespace: cluster.lab.host(1).namespace, ready: 'none', command: [...vaultSettings(),
       vaultProgram, 'server', '-dev-tls', `-dev-tls-cert-dir=${at('vault')}`, '-dev-listen-address=127.0.0.1:8200', '-dev-no-store-token'] });
-    await cluster.json(1, 'init', ...cluster.flags(1), '--certificate-life', '5m');
+    await cluster.json(1, 'init', ...cluster.flags(1, { api: true }), '--certificate-life', '5m');
   });
   afterAll(async () => {
     vi.unstubAllEnvs();

@@ -126,7 +126,7 @@ it('has a host name the VM whose key a rebuilt ledger lacks, but not one that is
   expect(await problemsAt(1)).toMatch(new RegExp(`migrate the VM live.*: ${vm}$`));
   keys.fetch = () => Promise.reject(new Error('the ledger is down'));
   rmSync(paths.key);
-  expect(await problemsAt(2)).toContain('recover the VM');
+  expect(await problemsAt(2)).toContain('restore a ledger');
   keys.fetch = first.keyOn.bind(null, hostA);
   expect(await problemsAt(3)).toBe('');
 });

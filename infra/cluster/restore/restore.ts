@@ -180,8 +180,7 @@ async function catchUp(
       ...lostIdentities(unpacked).filter(({ role }) => role !== 'host')]);
   } else if (mayRevoke) {
     // On the same machine, the other services get new keys, and a rotation would wait for the old.
-    const keptRoles = hasOwnKey ? ['host', 'web'] : [];
-    await revoke(lostIdentities(unpacked).filter(({ role }) => !keptRoles.includes(role)));
+    await revoke(lostIdentities(unpacked).filter(({ role }) => !hasOwnKey || role !== 'host'));
   } else {
     report('no host gave its revocation list, so the machine\'s former certificates stay valid; '
       + 'find them with `novacron cert list`, and revoke them by their serials');

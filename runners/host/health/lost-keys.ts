@@ -31,7 +31,7 @@ export class LostKeys {
   get problems(): readonly string[] {
     const lost = [...this.#answers].filter(([, { key }]) => key === 'lost').map(([vm]) => vm);
     const byAdvice = Map.groupBy(lost, (vm) => (isLocked(this.#host.paths(vm))
-      ? 'restore a ledger that has it, or recover the VM'
+      ? 'restore a ledger that has it, or run `novacron restore VM --point latest --as NAME`'
       : 'migrate the VM live before this host reboots, or its disks are lost'));
     return [...byAdvice].map(([advice, vms]) =>
       `the ledger lacks a VM's key; ${advice}: ${vms.join(', ')}`).toSorted();

@@ -37,10 +37,3 @@ test('VMs are looked after one after the other', async () => {
   });
   expect(most).toBe(1);
 });
-
-test('unresponsive VMMs are waited for side by side', async () => {
-  const seen: string[] = [];
-  const silent = vms.map((one) => ({ ...one, runState: 'failed' } as const));
-  await new VmReconciler({ log: { error: () => {} } }).take(silent, ({ vm }) => new Promise(() => seen.push(vm)));
-  expect(seen.join('')).toBe('abc');
-});

@@ -5,7 +5,6 @@
 import type { Logger } from 'pino';
 import { CodedError } from '../../../contracts/failures.ts';
 import type { VmName } from '../../../contracts/identity.ts';
-import type { VmRunState } from '../../../contracts/runner.ts';
 
 /** Longer than a VMM takes to begin. */
 const timeoutMsDefault = 10_000;
@@ -25,7 +24,7 @@ export class VmReconciler {
   }
 
   /** Skips VMs that are still being reconciled. One VM's failure does not block the others. */
-  async take<T extends { readonly vm: VmName; readonly runState?: VmRunState }>(
+  async take<T extends { readonly vm: VmName }>(
     vms: readonly T[], look: (one: T) => Promise<void>,
   ): Promise<void> {
     const { log, timeoutMs = timeoutMsDefault } = this.#options;
@@ -38,8 +37,6 @@ export class VmReconciler {
         if (error instanceof CodedError && error.code === 'vm/unknown') return;
         log.error({ vm, error: String(error) }, 'reconciling a VM failed');
       }).finally(() => this.#open.delete(vm));
-      // Waiting for an unresponsive VMM is no load.
-      if (one.runState === 'failed') continue;
       const timeout = Promise.withResolvers<void>();
       const timer = setTimeout(timeout.resolve, timeoutMs);
       await Promise.race([ended, timeout.promise]);

@@ -170,7 +170,7 @@ impl Keys {
             (_, "") => self.ring().map(drop),
             (Holder::Host { vm: own }, vm) if own.as_deref() != Some(vm) => fail(KEY, format!(
                 "the ledger gives this host no keys of {vm}; it gets them while it has a copy from \
-                 `novacron restore {vm} --as NAME --host HOST`"
+                 `novacron restore {vm} --point latest --as NAME --host HOST`"
             )),
             _ => Ok(()),
         }
