@@ -96,6 +96,12 @@ describeInLab('the demo', () => {
   itLong(`${leavesNothing} its VM boots`, killAt(/booting/), testMsMax);
   itLong(`${leavesNothing} its VM migrates`, killAt(/migrating demo/), testMsMax);
 
+  itLong('runs to its end, and migrates its VM without a lost write', async () => {
+    const { code, said } = await start(...small).ends;
+    expect(code, said).toBe(0);
+    expect(said).toMatch(/migrating demo from h1 to h2.*checking every page.*The lab is still running/s);
+  }, 2 * testMsMax);
+
   it('is one a machine, while it runs and while its lab stays; --down ends it', async () => {
     const first = start(...small);
     await first.says(/booting/);

@@ -14,6 +14,7 @@ describeInLab('forecasts and reports', () => {
     stage = await MoveStage.raise({ hostCount: 2, prepare: async (lab) => {
       const stateDir = hostStateDirectory(lab, lab.host(1));
       storePath(stateDir, lab.host(2).name, noisy(100, 40e6, 0.3));
+      storePath(stateDir, 'repository/offsite', [...noisy(150, 40e6, 0.1), ...noisy(10, 1e6, 0)]);
       storeUsage(stateDir, [1, 2, 4, 5, 7, 8, 9, 12, 13].map((count) => count * 512 * mib));
     } });
   }, stageMsMax);
@@ -21,6 +22,11 @@ describeInLab('forecasts and reports', () => {
 
   const rowsOf = async (report: string): Promise<unknown> =>
     JSON.parse(await askOperator(stage, 'report', report, '--json')).rows;
+
+  it('name a path that has become slow', async () => {
+    expect(await rowsOf('anomalies'))
+      .toMatchObject([{ host: 'h1', path: 'repository/offsite', measure: 'rate', value: 1e6 }]);
+  });
 
   it('record a migration\'s forecast beside its result', async () => {
     const guest = await stage.guest({ name: 'db', octet: 151, dataMib: 48 });

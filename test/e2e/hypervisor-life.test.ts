@@ -289,11 +289,8 @@ describe.skipIf(lacking !== null).each(guards)('with $name', ({ command }) => {
     await host.deleteVm(vm);
   }, 60_000);
 
-  test("UEFI with a seed, on q35: flash and seed are the VM's own", async () => {
-    if (!existsSync('/usr/share/OVMF/OVMF_CODE_4M.fd')) {
-      console.warn('the UEFI start is skipped: OVMF missing');
-      return;
-    }
+  test("UEFI with a seed, on q35: flash and seed are the VM's own", async ({ skip }) => {
+    skip(!existsSync('/usr/share/OVMF/OVMF_CODE_4M.fd'), 'needs OVMF');
     const vm = vmName('firm');
     await host.createVm(
       bench.spec('firm', {

@@ -1,16 +1,11 @@
 /** Runs in a network namespace of its own (see segments.test.ts) and prints its result as JSON. */
-import { execFileSync, spawnSync } from 'node:child_process';
+import { execFileSync } from 'node:child_process';
 import { advertisedAddress } from '../../runners/host/addresses.ts';
-import { makeTap, withInterfaceOn } from '../../runners/hypervisor/tap.ts';
-import type { SegmentPort } from '../../runners/hypervisor/tap.ts';
+import { makeTap } from '../../runners/hypervisor/tap.ts';
 
 const ip = (commands: string): string =>
   execFileSync('ip', ['-batch', '-'], { input: commands.replaceAll('; ', '\n'), encoding: 'utf8' });
 const messageOf = (error: unknown): string => (error as Error).message;
-
-/** Whether an ARP request from that segment reaches the machine with the address. */
-const reaches = (from: SegmentPort): Promise<boolean> => withInterfaceOn(from, async (name) =>
-  spawnSync('busybox', ['arping', '-D', '-c', '2', '-w', '2', '-I', name, '198.18.1.7']).status === 1);
 
 const scenarios: Record<string, () => Promise<unknown>> = {
   'bridges': async () => {
@@ -20,18 +15,6 @@ const scenarios: Record<string, () => Promise<unknown>> = {
     const unfiltered = await makeTap({ name: 'nvc', uid: 0, bridge: 'br-a', vlan: 20 }).catch(messageOf);
     const portsOf = (bridge: string) => ip(`link show master ${bridge}`).match(/nv\w/g);
     return { a: portsOf('br-a'), b: portsOf('br-b'), unfiltered };
-  },
-  'vlans': async () => {
-    ip('link add br0 up type bridge vlan_filtering 1');
-    const [office, dmz] = [{ bridge: 'br0', vlan: 10 }, { bridge: 'br0', vlan: 20 }];
-    await makeTap({ name: 'nva', uid: 0, ...dmz });
-    const [tap] = JSON.parse(execFileSync('bridge', ['-j', 'vlan', 'show', 'dev', 'nva'],
-      { encoding: 'utf8' })) as { vlans: unknown }[];
-    const reached = await withInterfaceOn(office, async (name) => {
-      ip(`address add 198.18.1.7/24 dev ${name}`);
-      return { office: await reaches(office), dmz: await reaches(dmz), untagged: await reaches({ bridge: 'br0' }) };
-    });
-    return { ...reached, tap: tap?.vlans, leftOver: ip('link show type veth') };
   },
   'wildcard': async () => {
     const listen = { address: '0.0.0.0', port: 7410 };

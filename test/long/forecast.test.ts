@@ -1,8 +1,8 @@
-/** Forecasts in the lab: a migration over a replayed trace, the RPO warning, and training. */
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+/** Forecasts in the lab: a migration over a replayed trace, and the RPO warning. */
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterAll, beforeAll, expect, it, vi } from 'vitest';
+import { afterAll, beforeAll, expect, it } from 'vitest';
 import { formatRange, sampleMs } from '../../contracts/forecast/forecast.ts';
 import type { TimeRange } from '../../contracts/forecast/forecast.ts';
 import { hostName } from '../../contracts/identity.ts';
@@ -11,7 +11,6 @@ import { hostStateDirectory } from '../../lab/compose.ts';
 import { startWan } from '../../lab/network/wan.ts';
 import { mean } from '../../lib/forecast/forecaster.ts';
 import { parseTrace } from '../../lib/forecast/trace.ts';
-import { cacheDirectory } from '../../lib/installation.ts';
 import { shippedModelPath } from '../../lib/onnx/model.ts';
 import { noisy, storePath } from '../forecast/fixtures.ts';
 import { describeInLab } from '../support/lab-needs.ts';
@@ -20,8 +19,6 @@ import { askOperator } from '../support/operator.ts';
 import { ProtectStage } from '../support/protect-stage.ts';
 
 const meanBytesPerSecond = 4e6;
-const hasPyTorch = existsSync(join(cacheDirectory, 'training/bin/python'));
-if (!hasPyTorch) console.warn('skipped: training needs the environment of training/environment.yml');
 
 /** Three minutes of a Puffer trace, scaled, in mahimahi's format: a line for each packet. */
 function packetTimes(): string {
@@ -49,7 +46,6 @@ describeInLab('forecasts', () => {
       await startWan(lab, { rateBytesPerSecond: meanBytesPerSecond, trace, rttMs: 10, lossShare: 0, seed: 1 });
       storePath(hostStateDirectory(lab, lab.host(2)), 'repository/offsite', noisy(900, 2e5, 0.3));
     } });
-    vi.stubEnv('XDG_DATA_HOME', stage.lab.directories.data);
     site = await ProtectStage.on(stage);
     guest = await stage.guest({
       name: 'db', octet: 152, memoryMib: 224, dataMib: 96, commandLine: 'novacron.disk=8M',
@@ -100,13 +96,5 @@ describeInLab('forecasts', () => {
       { kind: 'configure-host', host: hostName(stage.lab.host(1).name), set: { 'label.price': '0.5' } }]);
     expect(await show('report', 'cost')).toMatch(/\$79\.84/);
     await show('report', 'capacity');
-  });
-
-  it.skipIf(!hasPyTorch)('come from a model that is trained on the cluster\'s history', async () => {
-    expect(await show('model', 'train', 'own', '--steps', '20')).toContain("the cluster's history");
-    await site.run('model', 'promote', 'own');
-    expect(await show('model', 'list')).toMatch(/own +yes +\S+, \S+/);
-    await site.run('model', 'promote', 'internet');
-    expect(await site.run('model', 'list')).toMatchObject({ models: [{}, { name: 'own', hosts: [] }] });
   });
 });

@@ -144,11 +144,8 @@ describe.skipIf(lacking !== null).each(pairs)(
       await target.deleteVm(vmName(name));
     }, 300_000);
 
-    test.concurrent('UEFI flash and a cloud-init seed on q35', async () => {
-      if (!existsSync('/usr/share/OVMF/OVMF_CODE_4M.fd')) {
-        console.warn('the move with UEFI is skipped: OVMF missing');
-        return;
-      }
+    test.concurrent('UEFI flash and a cloud-init seed on q35', async ({ skip }) => {
+      skip(!existsSync('/usr/share/OVMF/OVMF_CODE_4M.fd'), 'needs OVMF');
       const name = 'firm';
       const vm = vmName(name);
       const source = await bench.host('firm-a', { qemu: sourceQemu });

@@ -3,15 +3,19 @@
  * 13's kernel. It boots this machine's systemd from a read-only share of /usr, and runs one script
  * as the runner's service.
  */
-import { globSync, realpathSync } from 'node:fs';
-import { cp, mkdir, symlink, writeFile } from 'node:fs/promises';
+import { existsSync, globSync, realpathSync } from 'node:fs';
+import { cp, mkdir, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
+import { onTestFinished } from 'vitest';
 import { runCommand } from '../../../lab/command.ts';
 import { readQemuProgram } from '../../../lab/guest-image.ts';
 import { cacheDirectory, installationRoot } from '../../../lib/installation.ts';
 import { debianKernel } from '../debian-kernel.ts';
+import { missingPrograms, missingRoot } from '../lab-needs.ts';
+import { missingQemuTen } from '../qemu-ten.ts';
 
-const modules = ['virtio_pci', '9p', '9pnet_virtio', 'kvm-amd', 'vhost_net', 'bridge'];
+const modules = ['virtio_pci', '9p', '9pnet_virtio', 'kvm-amd', 'vhost_net', 'bridge', 'veth'];
 
 const init = (shares: readonly string[]): string => `#!/busybox sh
 for module in /modules/*; do /busybox insmod $module; done
@@ -65,10 +69,19 @@ async function buildInitrd(
   return initrd;
 }
 
-/** Runs the script there; the host's console is in `directory`, as `console.log`. */
-export async function runOnNestedHost(
-  directory: string, script: string, timeoutMs: number,
-): Promise<void> {
+export const missingForNestedHost = (): string[] => [
+  ...missingRoot(), ...missingQemuTen(), ...missingPrograms('mmdebstrap', 'xz', 'dbus-daemon'),
+  ...existsSync('/usr/lib/systemd/systemd') ? [] : ['systemd'],
+];
+
+/** Runs the script there, and returns the host's console, which is also printed when the test ends. */
+export async function runOnNestedHost(script: string, timeoutMs: number): Promise<string> {
+  const directory = await mkdtemp(join(tmpdir(), 'novacron-kvm-'));
+  const hostConsole = (): Promise<string> => readFile(join(directory, 'console.log'), 'utf8');
+  onTestFinished(async () => {
+    console.info(await hostConsole().catch(String));
+    await rm(directory, { recursive: true });
+  });
   const kernel = await debianKernel('kvm-kernel', modules, 'trixie');
   const linked = ['node_modules', '.cache', 'native/target'].map((name) => join(installationRoot, name));
   const shares = [...new Set(['/usr', installationRoot, ...linked].map((path) => realpathSync(path)))]
@@ -82,4 +95,5 @@ export async function runOnNestedHost(
     ...shares.flatMap((path, index) => ['-virtfs',
       `local,path=${path},mount_tag=share${index},security_model=none,readonly=on,multidevs=remap`]),
   ], { timeoutMs, environment });
+  return hostConsole();
 }
