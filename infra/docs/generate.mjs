@@ -17,6 +17,7 @@ import { fuzzPage } from '../../lab/fuzz/results.ts';
 import { hostProgram } from '../../runners/host/local-cli.ts';
 import { dashboardFiles } from '../monitoring/dashboards.ts';
 import { releasePages } from '../release/pages.ts';
+import { readFeaturePages } from '../release/record-changes.ts';
 import { readRecord, recordFile } from '../release/record.ts';
 import { configurationPage } from './configuration-page.ts';
 import { limitPages } from './limit-pages.ts';
@@ -34,7 +35,7 @@ const manual = new Map(globSync('**/*.md', { cwd: new URL('../../docs', import.m
   .map((name) => [name, read(name)]));
 const record = readRecord(fileURLToPath(new URL(`../../${recordFile}`, import.meta.url)));
 const pages = {
-  ...releasePages(record, read('features.md')),
+  ...releasePages(record, readFeaturePages(fileURLToPath(new URL('../..', import.meta.url)))),
   ...Object.fromEntries(limitPages(manual).map(({ path, text }) =>
     [`docs/${path}`, `${notice('the last sections of the other pages')}\n\n${text}`])),
   'docs/reference/configuration.md':

@@ -10,13 +10,20 @@ const testsOf = (record: ReleaseRecord, step: string): z.infer<typeof testSummar
   testSummary.safeParse(currentResult(record, step)?.summaries.at(-1)).data
     ?? { passedFiles: [], skips: [] };
 
-/** `test` is a file or a command, as the table of features names it. */
+const groupOf = (step: string): string => step.split('/')[0]!;
+const isTestFile = (test: string): boolean => test.endsWith('.test.ts');
+
+/** The steps that run `test`, which has one of the forms in docs/features.md. None otherwise. */
+export function stepsThatRun(test: string, steps: readonly string[]): string[] {
+  if (/^native\/.*\.rs$/.test(test)) return ['gate'];
+  if (isTestFile(test)) return [steps.includes(stepOfTest(test)) ? stepOfTest(test) : 'gate'];
+  return steps.filter((step) => test === `npm run ${groupOf(step)}`);
+}
+
 function hasPassed(record: ReleaseRecord, test: string): boolean {
-  const isPassed = (step: string): boolean => stateOf(record, step) === 'passed';
-  if (/^(native\/|cargo test )/.test(test)) return isPassed('gate') && !/--ignored/.test(test);
-  if (test.startsWith('npm run ')) return isPassed(test.slice('npm run '.length));
-  const step = record.steps.includes(stepOfTest(test)) ? stepOfTest(test) : 'gate';
-  return isPassed(step) && testsOf(record, step).passedFiles.includes(test);
+  const steps = stepsThatRun(test, record.steps);
+  return steps.length > 0 && steps.every((step) => stateOf(record, step) === 'passed'
+    && (!isTestFile(test) || testsOf(record, step).passedFiles.includes(test)));
 }
 
 /** Sets the status of each row in the table of features, except where it says "Partial". */
@@ -30,7 +37,7 @@ export const withStatuses = (page: string, record: ReleaseRecord): string =>
 export const groupHeadings = ['group', ...stepStates, 'minutes'];
 
 export const groupRows = (record: ReleaseRecord): string[][] =>
-  [...Map.groupBy(record.steps, (step) => step.split('/')[0]!)].map(([group, steps]) => [
+  [...Map.groupBy(record.steps, groupOf)].map(([group, steps]) => [
     group,
     ...stepStates.map((state) => steps.filter((step) => stateOf(record, step) === state).length),
     Math.ceil(steps.reduce((sum, one) => sum + (currentResult(record, one)?.seconds ?? 0), 0) / 60),
@@ -69,13 +76,12 @@ function recordPage(record: ReleaseRecord | null): string {
   ].join('\n\n')}\n`;
 }
 
-export const featuresFile = 'docs/features.md';
-
-/** Texts by their paths. `features` is the present text of that page. */
+/** Texts by their paths. `features` has the present texts of the pages that list features. */
 export const releasePages = (
-  record: ReleaseRecord | null, features: string,
+  record: ReleaseRecord | null, features: ReadonlyMap<string, string>,
 ): Record<string, string> => ({
   'docs/measurements/release.md':
     `<!-- Generated from the release record. Do not edit. -->\n\n${recordPage(record)}`,
-  [featuresFile]: record === null ? features : withStatuses(features, record),
+  ...Object.fromEntries([...features].map(([path, text]) =>
+    [path, record === null ? text : withStatuses(text, record)])),
 });

@@ -1,10 +1,14 @@
 /** Writes the record, with the pages that follow it: the gate fails if those are out of date. */
-import { readFileSync } from 'node:fs';
+import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { CodedError } from '../../contracts/failures.ts';
 import { publicFileMode, writeFileAtomically } from '../../lib/atomic-file.ts';
-import { featuresFile, releasePages } from './pages.ts';
+import { releasePages } from './pages.ts';
 import { emptyRecord, readRecord, recordFile, type ReleaseRecord } from './record.ts';
+
+export const readFeaturePages = (root: string): Map<string, string> =>
+  new Map(globSync('docs/features/*.md', { cwd: root })
+    .map((path) => [path, readFileSync(join(root, path), 'utf8')]));
 
 /** Reads it again first, because a cause may be added while a step runs. */
 export async function changeRecord(
@@ -14,7 +18,7 @@ export async function changeRecord(
   const record = { ...before, ...change(before) };
   for (const [file, data] of Object.entries({
     [recordFile]: `${JSON.stringify(record, null, 1)}\n`,
-    ...releasePages(record, readFileSync(join(root, featuresFile), 'utf8')),
+    ...releasePages(record, readFeaturePages(root)),
   })) {
     await writeFileAtomically({ path: join(root, file), data, mode: publicFileMode });
   }

@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { installationRoot } from '../../lib/installation.ts';
-import { withStatuses } from './pages.ts';
-import { explainFailure } from './record-changes.ts';
+import { stepsThatRun, withStatuses } from './pages.ts';
+import { explainFailure, readFeaturePages } from './record-changes.ts';
 import { isProven, stateOf } from './record.ts';
 import { recordNow, runRelease, type ReleaseRun } from './run.ts';
 import { sourceDigest } from './source.ts';
@@ -22,7 +22,7 @@ const read = (file: string) => readFileSync(join(root, file), 'utf8');
 
 beforeEach(() => {
   root = mkdtempSync(join(tmpdir(), 'novacron-release-'));
-  write('docs/features.md', '| f | Works | `npm run fuzz` |');
+  write('docs/features/migration.md', '| f | Works | `npm run fuzz` |');
   write('.gitignore', 'build\n');
   write('package.json', JSON.stringify({ scripts: { check: 'exec sh check.sh' } }));
   write('check.sh', `echo $1 >>build/ran; mkdir "$NOVACRON_LOGS"
@@ -101,10 +101,28 @@ it('counts no success without a result, with too few faults, or of a changing so
 
 it('says that a feature works only if each of its tests has passed whole', async () => {
   const record = await run(['gate', 'e2e/b', 'fuzz'].map(step), { only: ['gate'] });
-  expect(read('docs/features.md')).toContain('Unproven');
+  expect(read('docs/features/migration.md')).toContain('Unproven');
   const statusOf = (cell: string, before = 'Works') => withStatuses(`| f | ${before} | ${cell} |`, record).split(' | ')[1];
   expect([statusOf('`lib/a.test.ts`, `native/a.rs`', 'Unproven'), statusOf('`lib/a.test.ts`', 'Partial')]).toEqual(['Works', 'Partial']);
   for (const cell of ['', '`lib/a.test.ts`, `lib/skipped.test.ts`', '`test/e2e/b.test.ts`', '`cargo test -- --ignored`']) expect(statusOf(cell), cell).toBe('Unproven');
+});
+
+it('counts a command only once its whole group has passed', async () => {
+  const record = await run(['sim/a', 'faults/a', 'faults/b'].map(step), { only: ['sim', 'faults/a'] });
+  const tests = ['npm run sim', 'npm run faults', 'npm run absent', 'native/a.rs'];
+  expect(tests.filter((test) => withStatuses(`| f | Unproven | \`${test}\` |`, record).includes('Works'))).toEqual(['npm run sim']);
+});
+
+it('runs every test that a feature names', () => {
+  const steps = releaseSteps(installationRoot).map(({ name }) => name);
+  const rows = [...readFeaturePages(installationRoot).values()].join('').match(/^\|(?! Feature \||-).*/gm)!;
+  for (const row of rows) {
+    const [, cell = ''] = /\| (?:Works|Unproven|Partial[^|]*) \| `([^|]+)` \|$/.exec(row) ?? [];
+    for (const test of cell.split('`, `')) {
+      expect(stepsThatRun(test, steps), row).not.toEqual([]);
+      if (test.endsWith('.rs')) expect(readFileSync(join(installationRoot, test), 'utf8'), test).toMatch(/#\[test\]\s+fn /);
+    }
+  }
 });
 
 it('has steps of different names, whose scripts exist', () => {
