@@ -30,7 +30,7 @@ export interface Recovery {
   readonly goesOnMs: number | null;
   readonly owner: string | null;
   readonly told: string;
-  /** Where Temporal's words differ from the ledger's; null: nowhere. */
+  /** Where Temporal's words differ from what is seen; null: nowhere. */
   readonly contradiction: string | null;
   readonly orphans: readonly string[];
 }
@@ -39,6 +39,7 @@ interface Order {
   readonly cluster: Cluster;
   readonly guest: CampaignGuest;
   readonly migration: MigrationId;
+  readonly bootIdBefore: string;
   readonly faultEndMs: number;
   /** Where the move was when the fault came (going-on.ts). */
   readonly place: string | null;
@@ -98,17 +99,25 @@ export async function recover(order: Order): Promise<Recovery> {
   return {
     status, recoveredMs, endedMs, goesOnMs, owner: entry?.owner ?? null, told: wordsOf(outcome),
     orphans: entry === null ? [] : orphans,
-    contradiction: contradictionOf(outcome, entry?.owner ?? null),
+    contradiction: contradictionOf(
+      outcome, { owner: entry?.owner ?? null, isSameBoot: status?.bootId === order.bootIdBefore }),
   };
 }
 
-/** Where Temporal says that the VM runs, if the ledger says otherwise. Pure. */
+/** What the outcome says of the VM that the ledger or the guest disproves, or null. Pure. */
 export function contradictionOf(
-  outcome: MigrationOutcome | null, owner: string | null,
+  outcome: MigrationOutcome | null,
+  { owner, isSameBoot }: { readonly owner: string | null; readonly isSameBoot: boolean },
 ): string | null {
   if (outcome === null || owner === null) return null;
-  const told = outcome.kind === 'completed' ? outcome.target
-    : outcome.kind === 'failed' ? outcome.runsOn : outcome.source;
+  const isToldDown = outcome.kind === 'damaged' || (outcome.kind === 'failed'
+    && (outcome.runsOn === null ? outcome.source !== null
+      : outcome.failure.code === 'vm/memory-lost'));
+  if (isToldDown && isSameBoot) {
+    return `Temporal says that the VM stopped (${wordsOf(outcome)}), but the same boot answers`;
+  }
+  const told = outcome.kind === 'failed' ? outcome.runsOn
+    : outcome.kind === 'cancelled' ? outcome.runsOn ?? outcome.source : outcome.target;
   return told === null || told === owner ? null
     : `Temporal says ${outcome.kind}, on ${told}; the ledger says ${owner}`;
 }

@@ -125,7 +125,8 @@ export class FaultRun {
       await this.#disturb(guest);
     this.#clock.end('fault');
     this.#tell('waiting for the end');
-    const after = await recover({ cluster: this.#cluster, guest, migration, faultEndMs, place });
+    const after = await recover(
+      { cluster: this.#cluster, guest, migration, faultEndMs, place, bootIdBefore: before.bootId });
     const repeated = this.#cell?.fault === 'late' && after.endedMs !== null
       ? await this.#repeat(guest, migration, sayLate) : null;
     this.#clock.end('recovery');

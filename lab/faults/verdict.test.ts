@@ -122,12 +122,22 @@ describe('judge', () => {
 });
 
 describe('contradictionOf', () => {
-  const outcome = { version: 1, kind: 'failed', runsOn: 'h1' } as unknown as
-    Parameters<typeof contradictionOf>[0];
-  it('compares Temporal with the ledger', () => {
-    expect(contradictionOf(outcome, 'h1')).toBeNull();
-    expect(contradictionOf(outcome, 'h2')).toMatch(/on h1; the ledger says h2/);
-    expect(contradictionOf(null, 'h2')).toBeNull();
+  const failed = (code: string, runsOn: string | null) => ({ kind: 'failed', failure: { code }, runsOn });
+  it.each([
+    [failed('link/lost', 'h1'), 'h1', true, null],
+    [failed('link/lost', 'h1'), 'h2', true, 'on h1; the ledger says h2'],
+    [failed('vmm/gone', null), 'h1', false, null],
+    [failed('vmm/gone', null), 'h1', true, 'the same boot answers'],
+    [failed('vm/memory-lost', 'h2'), 'h2', false, null],
+    [failed('vm/memory-lost', 'h2'), 'h2', true, 'the same boot answers'],
+    [{ ...failed('ownership/unreachable', null), source: null }, 'h1', true, null],
+    [{ kind: 'damaged' }, 'h2', true, 'the same boot answers'],
+    [{ kind: 'completed' }, 'h1', true, 'on h2; the ledger says h1'],
+    [{ kind: 'cancelled' }, 'h2', true, 'on h1; the ledger says h2'],
+    [{ kind: 'cancelled', runsOn: 'h2' }, 'h2', false, null],
+  ])('%j with owner %s, same boot %s: %s', (fields, owner, isSameBoot, text) => {
+    const outcome = { source: 'h1', target: 'h2', compensationFailures: [], ...fields };
+    expect(contradictionOf(outcome as never, { owner, isSameBoot })).toEqual(text && expect.stringContaining(text));
   });
 });
 

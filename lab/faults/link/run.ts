@@ -101,7 +101,8 @@ export class LinkRuns {
       const [sentBefore, lostBefore] = [this.#sentBytes(), await this.#lost()];
       const { migration, sentByFault, ...harm } = await this.#disturb(plan, random);
       const faultEndMs = performance.now();
-      const after = await recover({ cluster, guest, migration, faultEndMs, place: null });
+      const after = await recover(
+        { cluster, guest, migration, faultEndMs, place: null, bootIdBefore: before.bootId });
       const [sent, lost] = [this.#sentBytes(), await this.#lost()];
       const copies = watch.end(null);
       const look = await lookAt(guest.outside, before, after.status);

@@ -122,7 +122,8 @@ export class SiteRun {
       bootIdBefore: before.bootId, bootId: after.status?.bootId ?? null, ...copies, ...look, torn,
       orphans, toldCompleted: outcome?.kind === 'completed',
       // Where it was booted anew its site has placed it since.
-      contradiction: isNewBoot ? null : contradictionOf(outcome, after.where?.host.name ?? null),
+      contradiction: isNewBoot ? null
+        : contradictionOf(outcome, { owner: after.where?.host.name ?? null, isSameBoot: true }),
     }, allowedIn(this.#cell));
     return {
       cell: this.#cell, ...judgement, ...copies, lostWrites: look.lostWrites, beaconCount,
