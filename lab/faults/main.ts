@@ -16,6 +16,7 @@ import {
 import type { Cell, Fault, Victim } from './cells.ts';
 import { inBreadth } from './coverage.ts';
 import { addLinkCommand } from './link/command.ts';
+import { addRecoveryCommand } from './recoveries/command.ts';
 import {
   coveredBy, isCell, lineOf, resultLine, Results, settledOn, summarise, wasTried,
 } from './results.ts';
@@ -160,6 +161,7 @@ const program = new Command('faults')
 program.enablePositionalOptions();
 addSitesCommand(program);
 addLinkCommand(program);
+addRecoveryCommand(program);
 await runCommandLine(program, { kind: 'failed' });
 // Calls to a Temporal that is gone are repeated by its client for a minute: nobody waits for them.
 process.exit();

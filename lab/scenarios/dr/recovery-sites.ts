@@ -7,6 +7,7 @@ import { execFile } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { CodedError } from '../../../contracts/failures.ts';
+import type { Branch } from '../../../contracts/recovery/repository.ts';
 import { scriptPath } from '../../../lib/installation.ts';
 import { retryOnError } from '../../../lib/poll.ts';
 import { runCommand } from '../../command.ts';
@@ -36,11 +37,13 @@ export type Reply<Fields> = Fields & {
 
 export class Site {
   readonly lab: Lab;
+  readonly services: LabServices;
   readonly ledger: ReturnType<typeof connectLabLedger>;
   readonly #configPath: string;
 
   constructor(lab: Lab, services: LabServices) {
     this.lab = lab;
+    this.services = services;
     this.ledger = connectLabLedger(lab, services);
     const outside = JSON.parse(readFileSync(services.operatorConfigPath, 'utf8')) as object;
     this.#configPath = this.file('operator-inside', {
@@ -73,6 +76,17 @@ export class Site {
     const path = join(this.lab.directories.data, `${name}.json`);
     writeFileSync(path, JSON.stringify(content));
     return path;
+  }
+
+  /** The process name of the first host's runner. */
+  get runner(): string {
+    return `host-${this.lab.host(1).name}`;
+  }
+
+  /** Starts a process again, after killing it if it still runs. */
+  async restart(name: string): Promise<void> {
+    await this.lab.started(name).kill();
+    await this.lab.start(this.lab.started(name).spec);
   }
 
   /** Cuts the power of hosts, ledger, Temporal and control worker. The result restores it. */
@@ -173,11 +187,23 @@ export class RecoverySites {
       { input: `${command}\r\nQUIT\r\n` });
   }
 
-  /** Drops every packet between a site's host and the store. The result ends the cut. */
-  async cutFromStore({ lab }: Site): Promise<() => Promise<void>> {
-    const route = (verb: string): Promise<string> => runCommand(['ip', '-n',
-      this.labs[1].plan.storageNamespace, 'route', verb, 'blackhole',
-      lab.host(1).managementAddress]);
+  /** Runs in a process of its own, because only the lab's network reaches the store. */
+  async branchesOf(vm: string): Promise<Branch[]> {
+    const module = JSON.stringify(scriptPath('lib/repository/repository.ts'));
+    return JSON.parse(await runCommand(
+      commandIn(this.labs[1].plan.storageNamespace, [process.execPath, '--input-type=module']),
+      { input: `import { Repository } from ${module};
+        const store = new Repository(${JSON.stringify(this.#store?.access)});
+        console.log(JSON.stringify(await store.listBranches(${JSON.stringify(vm)})));` },
+    )) as Branch[];
+  }
+
+  /** Drops the store's packets to a site's host, or to `address`. The result ends the cut. */
+  async cutFromStore(
+    { lab }: Site, address = lab.host(1).managementAddress,
+  ): Promise<() => Promise<void>> {
+    const route = (verb: string): Promise<string> => runCommand(
+      ['ip', '-n', this.labs[1].plan.storageNamespace, 'route', verb, 'blackhole', address]);
     await route('add');
     return async () => void await route('del');
   }

@@ -6,16 +6,13 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { vmName } from '../../../contracts/identity.ts';
 import type { RecoveryRow } from '../../../contracts/recovery/recovery.ts';
-import type { Branch } from '../../../contracts/recovery/repository.ts';
 import { mib } from '../../../contracts/units.ts';
 import { specOf } from '../../../lab/bench/engines/direct.ts';
-import { runCommand } from '../../../lab/command.ts';
 import { imageDirectory } from '../../../lab/compose.ts';
 import { placeGuestImage } from '../../../lab/guest-image.ts';
 import { CopyWatch } from '../../../lab/scenarios/dr/copy-watch.ts';
 import { RecoverySites, repository } from '../../../lab/scenarios/dr/recovery-sites.ts';
 import type { Reply, Site } from '../../../lab/scenarios/dr/recovery-sites.ts';
-import { scriptPath } from '../../../lib/installation.ts';
 import { retryOnError } from '../../../lib/poll.ts';
 import { describeInLab } from '../../support/lab-needs.ts';
 
@@ -47,24 +44,11 @@ async function record(site: Site, round: number): Promise<void> {
   }, 3_000);
 }
 
-/** Only the lab's network reaches the store. */
-const branchesOf = async (vm: string): Promise<Branch[]> => JSON.parse(await runCommand([
-  'ip', 'netns', 'exec', sites.labs[1].plan.storageNamespace, process.execPath, '--input-type=module',
-], { input: `import { Repository } from ${JSON.stringify(scriptPath('lib/repository/repository.ts'))};
-  const store = new Repository(${JSON.stringify(sites.store?.access)});
-  console.log(JSON.stringify(await store.listBranches('${vm}')));` })) as Branch[];
-
 /** Repeats a refusal: a write that was under way at a cut restarts the required silence. */
 async function recover(site: Site): Promise<Reply<{ vms: RecoveryRow[] }>> {
   const reply = await site.attempt<{ vms: RecoveryRow[] }>('recover', plan, ...word);
   return reply.failure?.code === 'recovery/alive' ? recover(site) : reply;
 }
-
-async function restart({ lab }: Site, name: string): Promise<void> {
-  await lab.started(name).kill();
-  await lab.start(lab.started(name).spec);
-}
-const runnerOf = ({ lab }: Site): string => `host-${lab.host(1).name}`;
 
 /** Resolves once the site's ledger has the first VM again: all seals are written, or about to be. */
 const whenRecorded = (site: Site): Promise<void> => eventually(async () => {
@@ -96,7 +80,7 @@ const rounds: readonly Round[] = [{
   play: async (from, to) => {
     const mend = await sites.cutFromStore(from);
     await silence();
-    const [reply] = await Promise.all([recover(to), whenRecorded(to).then(() => restart(to, 'control'))]);
+    const [reply] = await Promise.all([recover(to), whenRecorded(to).then(() => to.restart('control'))]);
     expect(reply).toMatchObject({ ok: true });
     await mend();
   },
@@ -112,19 +96,19 @@ const rounds: readonly Round[] = [{
   name: 'both runners are killed during a planned failover', isFenced: true,
   play: async (from, to) => {
     const firstStop = eventually(async () => expect(copies.sample().length).toBeLessThan(vms.length), 100);
-    await Promise.all([from.attempt('handover', plan), firstStop.then(() => restart(from, runnerOf(from)))]);
+    await Promise.all([from.attempt('handover', plan), firstStop.then(() => from.restart(from.runner))]);
     await from.run('handover', plan);
     const [reply] = await Promise.all([
-      to.attempt('recover', plan), whenRecorded(to).then(() => restart(to, runnerOf(to)))]);
+      to.attempt('recover', plan), whenRecorded(to).then(() => to.restart(to.runner))]);
     expect(reply).toMatchObject({ ok: true });
   },
 }, {
   name: 'a runner is killed under its VMs, and returns cut off', isFenced: false,
   play: async (from, to) => {
-    await from.lab.started(runnerOf(from)).kill();
+    await from.lab.started(from.runner).kill();
     const mend = await sites.cutFromStore(from);
     await silence();
-    const [reply] = await Promise.all([recover(to), restart(from, runnerOf(from))]);
+    const [reply] = await Promise.all([recover(to), from.restart(from.runner)]);
     expect(reply).toMatchObject({ ok: true });
     await mend();
   },
@@ -173,7 +157,7 @@ describeInLab('recoveries with kills and cuts', () => {
 
   it('leaves one chain of branches for each VM', async () => {
     for (const { vm } of vms) {
-      const branches = await branchesOf(vm);
+      const branches = await sites.branchesOf(vm);
       const chain = branches.filter(({ salvage }) => !salvage).toSorted((a, b) => a.branch.localeCompare(b.branch));
       expect(chain).toHaveLength(rounds.length + 1);
       expect(chain.map(({ seal }) => seal?.successor)).toEqual([...chain.slice(1).map(({ branch }) => branch), undefined]);
