@@ -3,14 +3,14 @@
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { readFile } from 'node:fs/promises';
+import { createReadStream } from 'node:fs';
 import { basename } from 'node:path';
 import { createInterface } from 'node:readline';
-import { text } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
 import { isatty } from 'node:tty';
 import { CodedError } from '../contracts/failures.ts';
 import { attachConsole } from '../client/host-socket.ts';
+import { readText } from '../lib/bounded-read.ts';
 import { cacheDirectory, commandName, scriptPath } from '../lib/installation.ts';
 import type { Backend } from '../client/backend.ts';
 import type { World } from './context.ts';
@@ -69,8 +69,15 @@ function onInterrupt(): void {
   if (interruptCount > 1) process.exit(130);
 }
 
+/** Tokens and signed statements have a few KiB. */
+const textBytesMax = 1 << 20;
+
+/** Standard input may be a socket, which can't be opened by its path. */
+const readTextFile = (path: string): Promise<string> =>
+  readText(path === '/dev/stdin' ? process.stdin : createReadStream(path), textBytesMax, path);
+
 async function readSecret(prompt: string): Promise<string> {
-  if (!process.stdin.isTTY) return text(process.stdin);
+  if (!process.stdin.isTTY) return readTextFile('/dev/stdin');
   // Without an output stream, nothing that is typed is shown.
   const lines = createInterface({ input: process.stdin, terminal: true });
   lines.once('SIGINT', () => process.exit(130));
@@ -97,10 +104,8 @@ const world: World = {
     return interruption.promise;
   },
   openBackend: lazyBackend,
-  // Not by its path: standard input may be a socket, which can't be opened again.
-  readTextFile: (path) => path === '/dev/stdin' ? text(process.stdin) : readFile(path, 'utf8'),
   isInputTerminal: isatty(0),
-  readSecret, runProgram,
+  readTextFile, readSecret, runProgram,
   joinConsole: (socket) => attachConsole(socket, process),
 };
 

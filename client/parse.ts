@@ -137,7 +137,7 @@ export function inLocalZone(text: string): string {
 /** An age or a time with its zone; null for any other text. */
 export function parseTimeMs(text: string, nowMs: number): number | null {
   const time = readPoint(text, nowMs);
-  return (/T.*(Z|[+-][\d:]+)$/.test(time) && Date.parse(time)) || null;
+  return (time.includes('T') && /(Z|[+-][\d:]+)$/.test(time) && Date.parse(time)) || null;
 }
 
 /** Parses one of a fixed set of words. */

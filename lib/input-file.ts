@@ -6,21 +6,27 @@
 import { closeSync, openSync, readSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
-import { getNodeValue, parseTree, printParseErrorCode } from 'jsonc-parser';
+import { createScanner, getNodeValue, parseTree, printParseErrorCode } from 'jsonc-parser';
 import type { Node as JsonNode, ParseError } from 'jsonc-parser';
-import { isScalar, parseDocument, visit, type Document } from 'yaml';
+import {
+  Composer, isAlias, isCollection, isNode, isPair, isScalar, Lexer, Parser, visit,
+} from 'yaml';
+import type { CST, Document, ParsedNode } from 'yaml';
 import type { z } from 'zod';
 import { CodedError } from '../contracts/failures.ts';
+import { depthMax, isTooDeep, tooDeep } from '../contracts/input/nesting.ts';
 import { checkInput } from '../contracts/input/problems.ts';
+import { formatBytes, mib } from '../contracts/units.ts';
 
 export interface FileLimits {
   readonly bytesMax: number;
-  /** Uses of one YAML anchor, multiplied by those inside it. */
-  readonly aliasCountMax: number;
 }
 
 /** Real files have a few KiB; a spec with the longest cloud-init data has about 40. */
-const usualLimits: FileLimits = { bytesMax: 256 * 1024, aliasCountMax: 100 };
+const usualLimits: FileLimits = { bytesMax: 256 * 1024 };
+/** Each of the 1,000 VMs of a recovery plan may use several anchors. */
+const fileAliasCountMax = 10_000;
+const expandedBytesMax = 4 * mib;
 
 /** Formats of other tools that users pass by mistake. The first match wins. */
 const foreignFormats: readonly (readonly [RegExp, string])[] = [
@@ -47,7 +53,7 @@ function readWhenReady(descriptor: number, buffer: Buffer): number {
 }
 
 /** Reads one byte past the limit, so that pipes and devices are bounded as well. */
-function readBounded(file: string, bytesMax: number): Buffer {
+export function readBounded(file: string, bytesMax: number): Buffer {
   const buffer = Buffer.allocUnsafe(bytesMax + 1);
   // Standard input may be a socket, which cannot be opened again.
   const descriptor = file === '/dev/stdin' ? 0 : openSync(file, 'r');
@@ -63,9 +69,7 @@ function readBounded(file: string, bytesMax: number): Buffer {
 }
 
 /** Returns the text of a UTF-8 file within the limit, without its byte order mark. */
-export function readInputText(
-  file: string, { bytesMax }: Pick<FileLimits, 'bytesMax'> & Partial<FileLimits> = usualLimits,
-): string {
+export function readInputText(file: string, { bytesMax } = usualLimits): string {
   let bytes: Buffer;
   try {
     bytes = readBounded(file, bytesMax);
@@ -110,8 +114,19 @@ function refuseDuplicateKeys({ type, children = [] }: JsonNode): void {
   }
 }
 
+function refuseDeepJson(text: string): void {
+  const scanner = createScanner(text, true);
+  for (let depth = 0; scanner.getPosition() < text.length;) {
+    scanner.scan();
+    const first = text[scanner.getTokenOffset()];
+    depth += Number(first === '[' || first === '{') - Number(first === ']' || first === '}');
+    if (depth > depthMax) throw new SyntaxProblem(tooDeep, scanner.getTokenOffset());
+  }
+}
+
 /** Undefined for a text without a value. */
 export function jsonTreeOf(text: string): JsonNode | undefined {
+  refuseDeepJson(text);
   const errors: ParseError[] = [];
   const tree = parseTree(text, errors, { allowTrailingComma: true, allowEmptyContent: true });
   const [first] = errors;
@@ -129,15 +144,14 @@ function parseJson(text: string): unknown {
 }
 
 /** The core schema keeps `no` and 52:54:00:12:34:56 as text, even under a %YAML 1.1 directive. */
-export const yamlOptions =
+const yamlOptions =
   { schema: 'core', merge: true, prettyErrors: false, uniqueKeys: false, stringKeys: true };
 
 /** Throws a SyntaxProblem for the first error or ambiguity. */
-export function checkYaml(document: Document): void {
+function checkYaml(document: Document): void {
   const [first] = [...document.errors, ...document.warnings];
   if (first !== undefined) {
-    const reason = first.code === 'MULTIPLE_DOCS' ? 'only one document is allowed'
-      : first.message.replace(/: .*/s, '');
+    const reason = first.message.replace(/: .*/s, '');
     throw new SyntaxProblem(`not YAML or JSON: ${reason}`, first.pos[0]);
   }
   visit(document, {
@@ -156,11 +170,73 @@ export function checkYaml(document: Document): void {
   });
 }
 
-function parseYaml(text: string, maxAliasCount: number): unknown {
-  const document = parseDocument(text, yamlOptions);
-  checkYaml(document);
-  // Rejects alias bombs, and aliases that contain themselves (JSON has no cycles).
-  return JSON.parse(JSON.stringify(document.toJS({ maxAliasCount }) ?? null));
+function* yamlTokens(text: string): Generator<CST.Token> {
+  const parser = new Parser();
+  for (const lexeme of new Lexer().lex(text)) {
+    for (const token of parser.next(lexeme)) {
+      yield token;
+      if (token.type === 'error') return;
+    }
+    // The stack also holds the document and a scalar.
+    if (parser.stack.length > depthMax + 2) throw new SyntaxProblem(tooDeep, parser.offset);
+  }
+  yield* parser.end();
+}
+
+/** At least one, which may be empty. Throws a SyntaxProblem. */
+export function* yamlDocuments(text: string): Generator<Document.Parsed> {
+  const composer = new Composer(yamlOptions);
+  // The library has no option for this, and a million errors with their stacks take a gigabyte.
+  const report = composer['onError'] as (...problem: unknown[]) => void;
+  let problemsLeft = 100;
+  composer['onError'] = (...problem: unknown[]) => (problemsLeft -= 1) >= 0 && report(...problem);
+  for (const document of composer.compose(yamlTokens(text), true, text.length)) {
+    checkYaml(document);
+    yield document;
+  }
+}
+
+export const tooLargeExpanded = (bytesMax: number, offset: number): SyntaxProblem =>
+  new SyntaxProblem(
+    `too large once its aliases are expanded: more than ${formatBytes(bytesMax)}`, offset);
+
+/**
+ * Measures without expanding, so that an alias bomb costs no more than its text. The library's own
+ * count misses a bomb of empty lists. Throws a SyntaxProblem.
+ */
+export function expandedBytes(root: ParsedNode | null, aliasCountMax = fileAliasCountMax): number {
+  const anchors = new Map<string, number>();
+  let aliasCount = 0;
+  const measure = (node: unknown): number => {
+    if (isPair(node)) return measure(node.key) + measure(node.value);
+    if (!isNode(node)) return 0;
+    if (isAlias(node)) {
+      const bytes = anchors.get(node.source);
+      if (bytes !== undefined && (aliasCount += 1) <= aliasCountMax) return bytes;
+      throw new SyntaxProblem(bytes === undefined
+        ? 'the alias has no complete anchor above it; anchors end at ---, so write documents that '
+          + 'share one as a list'
+        : `more than ${aliasCountMax} aliases; split the file`, node.range?.[0] ?? 0);
+    }
+    if (node.anchor) anchors.delete(node.anchor);
+    const bytes = isCollection(node)
+      ? node.items.reduce<number>((sum, item) => sum + measure(item), 1)
+      : String(node.value).length + 1;
+    if (node.anchor) anchors.set(node.anchor, bytes);
+    return bytes;
+  };
+  const total = measure(root);
+  if (total <= expandedBytesMax) return total;
+  throw tooLargeExpanded(expandedBytesMax, root?.range[0] ?? 0);
+}
+
+function parseYaml(text: string): unknown {
+  const [document, second] = yamlDocuments(text);
+  if (second !== undefined) {
+    throw new SyntaxProblem('not YAML or JSON: only one document is allowed', second.range[0]);
+  }
+  expandedBytes(document?.contents ?? null);
+  return JSON.parse(JSON.stringify(document?.toJS({ maxAliasCount: -1 }) ?? null));
 }
 
 /** Leftovers of copying from a web page or a chat, which the parsers' messages do not name. */
@@ -177,11 +253,11 @@ export const pasteHint = (line: string): string =>
 export const looksLikeJson = (text: string): boolean => /^\s*(\/[/*]|\{\s*["/}])/.test(text);
 
 /** The content of a YAML or JSON text; `file` names it in errors. Failure: input/invalid. */
-export function parseInputText(given: string, file: string, limits = usualLimits): unknown {
+export function parseInputText(given: string, file: string): unknown {
   const text = given.replace(/\r\n?/g, '\n');
   let value: unknown;
   try {
-    value = looksLikeJson(text) ? parseJson(text) : parseYaml(text, limits.aliasCountMax);
+    value = looksLikeJson(text) ? parseJson(text) : parseYaml(text);
   } catch (error) {
     if (error instanceof SyntaxProblem) {
       const line = text.slice(0, error.offset).split('\n').length;
@@ -191,6 +267,8 @@ export function parseInputText(given: string, file: string, limits = usualLimits
     throw invalid(file, `not YAML or JSON: ${(error as Error).message.split('\n')[0]}`);
   }
   if (value === null) throw invalid(file, 'the file is empty');
+  // Aliases add levels that the text does not show.
+  if (isTooDeep(value)) throw invalid(file, tooDeep);
   return value;
 }
 
@@ -198,7 +276,7 @@ export function parseInputText(given: string, file: string, limits = usualLimits
 export function readInputFile(file: string, limits = usualLimits): unknown {
   const text = readInputText(file, limits);
   const foreign = foreignFormats.find(([pattern]) => pattern.test(text));
-  if (foreign === undefined) return parseInputText(text, file, limits);
+  if (foreign === undefined) return parseInputText(text, file);
   throw invalid(file, `this is ${foreign[1]}, not a spec (docs/reference/vm-spec.md). `
     + 'Use `novacron vm import FILE` for libvirt, Proxmox and OVF, or create the VM from its disk: '
     + '`novacron vm create NAME --image DISK --memory 2G`');

@@ -1,11 +1,11 @@
 /** `novacron cert …`: manages the certificate authority, on the machine that holds it. */
-import { readFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { Option, type Command } from 'commander';
 import { shareRevocations } from '../../client/ledger/authority-records.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { identityUri, type HostClass } from '../../contracts/identity.ts';
 import { createPayloadKeys, rotatePayloadKeys } from '../../lib/codec/payload-keys.ts';
+import { readInputText } from '../../lib/input-file.ts';
 import { serveAuthority } from '../../lib/pki/authority-endpoint.ts';
 import {
   createAuthority, defaultValidDays, issueCertificate, listCertificates, parseIdentityText,
@@ -15,7 +15,7 @@ import { expiryText } from '../../lib/pki/expiry.ts';
 import { createJoinToken } from '../../lib/pki/join-token.ts';
 import { keepCurrent } from '../../lib/pki/keep-current.ts';
 import {
-  createRevocationList, openRevocationList, packRevocations, revokeCertificates,
+  createRevocationList, listBytesMax, openRevocationList, packRevocations, revokeCertificates,
 } from '../../lib/pki/revocation.ts';
 import { readCount, readDurationMs, readEndpoint, readHostName, type Context } from '../context.ts';
 import { exitCodes } from '../exit-codes.ts';
@@ -87,9 +87,7 @@ async function rotate(
 }
 
 async function publishList(context: Context, path: string): Promise<boolean> {
-  const text = await readFile(path, 'utf8').catch((error: unknown) => {
-    throw new CodedError('input/invalid', `${path}: no readable revocation list`, error);
-  });
+  const text = readInputText(path, { bytesMax: listBytesMax });
   return (await context.backend.ledger()).publishRevocations(packRevocations(text));
 }
 

@@ -4,12 +4,12 @@ import http from 'node:http';
 import type { IncomingMessage } from 'node:http';
 import https from 'node:https';
 import { dirname } from 'node:path';
-import { json } from 'node:stream/consumers';
 import { checkServerIdentity, rootCertificates } from 'node:tls';
 import { SignJWT } from 'jose';
 import { certificateAudience } from '../../contracts/api/access.ts';
 import type { Problem } from '../../contracts/api/resources.ts';
 import { CodedError, isFailureCode } from '../../contracts/failures.ts';
+import { readJsonAnswer } from '../../lib/bounded-read.ts';
 import { placesOf } from '../../lib/control-plane/machine-list.ts';
 import {
   dropWhenSilent, firstAlive, placeOfUrl, sharedPorts,
@@ -72,7 +72,7 @@ async function send(server: Server, call: Call) {
       if (places && place) void dropWhenSilent(socket, place, () => places);
     }).on('error', reject).end(body && JSON.stringify(body));
   });
-  return { status: response.statusCode ?? 0, answer: await json(response) };
+  return { status: response.statusCode ?? 0, answer: await readJsonAnswer(response) };
 }
 
 /** Throws the server's failure, or api/unreachable. */
@@ -84,7 +84,7 @@ export async function callApi<Result>(server: Server, call: Call): Promise<Resul
     throw new CodedError('api/unreachable', `${server.url}: ${message}${hint}`, error);
   });
   if (status < 300) return answer as Result;
-  const { code = '', detail = `status ${status}` } = answer as Partial<Problem>;
+  const { code = '', detail = `status ${status}` } = (answer ?? {}) as Partial<Problem>;
   throw new CodedError(isFailureCode(code) ? code : 'api/unreachable', detail);
 }
 

@@ -4,6 +4,7 @@ import { LineCounter } from 'yaml';
 import { z } from 'zod';
 import { applyLimits, keyOf, type TextFile } from '../../contracts/apply/report.ts';
 import { CodedError } from '../../contracts/failures.ts';
+import { tooDeep } from '../../contracts/input/nesting.ts';
 import { tryInput, type Problem } from '../../contracts/input/problems.ts';
 import { formatBytes } from '../../contracts/units.ts';
 import { pasteHint, SyntaxProblem } from '../../lib/input-file.ts';
@@ -82,7 +83,7 @@ async function addFile(file: TextFile, budget: Budget, into: Parsed): Promise<vo
       await nextTurn();
     }
   } catch (error) {
-    const problem = error instanceof RangeError ? new SyntaxProblem('nested too deeply', 0) : error;
+    const problem = error instanceof RangeError ? new SyntaxProblem(tooDeep, 0) : error;
     if (!(problem instanceof SyntaxProblem)) throw error;
     const place = placeOf(problem.offset);
     const hint = pasteHint(text.split('\n', place.line).at(-1) ?? '');

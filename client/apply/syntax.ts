@@ -1,11 +1,10 @@
 /** Splits the text of a file into documents, and finds the line of each field. */
 import { findNodeAtLocation, getNodeValue } from 'jsonc-parser';
-import { Composer, isAlias, isCollection, isMap, isNode, isPair, isScalar, isSeq } from 'yaml';
-import { Parser } from 'yaml';
+import { isMap, isNode, isScalar, isSeq } from 'yaml';
 import { applyLimits } from '../../contracts/apply/report.ts';
 import { formatBytes } from '../../contracts/units.ts';
 import {
-  checkYaml, jsonTreeOf, looksLikeJson, SyntaxProblem, yamlOptions,
+  expandedBytes, jsonTreeOf, looksLikeJson, SyntaxProblem, tooLargeExpanded, yamlDocuments,
 } from '../../lib/input-file.ts';
 
 type Path = readonly PropertyKey[];
@@ -31,39 +30,12 @@ function yamlOffset(node: unknown, [key, ...rest]: Path): number | undefined {
   return isNode(pair?.key) ? yamlOffset(pair.value, rest) ?? pair.key.range?.[0] : undefined;
 }
 
-/** Measures without expanding, so that an alias bomb costs no more than its text. */
-function expandedBytes(root: unknown): number {
-  const anchors = new Map<string, number>();
-  let aliasCount = 0;
-  const measure = (node: unknown): number => {
-    if (isPair(node)) return measure(node.key) + measure(node.value);
-    if (!isNode(node)) return 0;
-    if (isAlias(node)) {
-      const bytes = anchors.get(node.source);
-      if (bytes !== undefined && (aliasCount += 1) <= applyLimits.aliasCountMax) return bytes;
-      throw new SyntaxProblem(bytes === undefined
-        ? 'the alias has no complete anchor above it; anchors end at ---, so write documents that '
-          + 'share one as a list'
-        : `more than ${applyLimits.aliasCountMax} aliases; split the file`, node.range?.[0] ?? 0);
-    }
-    if (node.anchor) anchors.delete(node.anchor);
-    const bytes = isCollection(node)
-      ? node.items.reduce<number>((sum, item) => sum + measure(item), 1)
-      : String(node.value).length + 1;
-    if (node.anchor) anchors.set(node.anchor, bytes);
-    return bytes;
-  };
-  return measure(root);
-}
-
 function* yamlParts(text: string, budget: Budget): Generator<Part> {
-  for (const document of new Composer(yamlOptions).compose(new Parser().parse(text), true)) {
+  for (const document of yamlDocuments(text)) {
     const { contents } = document;
     const start = contents?.range[0] ?? 0;
-    checkYaml(document);
-    const bytes = expandedBytes(contents);
-    if (bytes > 4 * applyLimits.partBytesMax || (budget.bytes -= bytes) < 0) {
-      throw new SyntaxProblem('too large once its aliases are expanded', start);
+    if ((budget.bytes -= expandedBytes(contents, applyLimits.aliasCountMax)) < 0) {
+      throw tooLargeExpanded(applyLimits.bytesMax, start);
     }
     let value: unknown;
     try {

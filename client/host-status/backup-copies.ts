@@ -3,7 +3,6 @@ import { createReadStream } from 'node:fs';
 import { request as httpRequest, type IncomingMessage } from 'node:http';
 import { basename } from 'node:path';
 import { Readable } from 'node:stream';
-import { json } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
 import { isEdge } from '../../contracts/edge/host.ts';
 import { CodedError } from '../../contracts/failures.ts';
@@ -14,6 +13,7 @@ import {
   backupCopiesFeature, backupCopiesProtocol, heldBackups, hostCredentials,
 } from '../../contracts/status/cluster-backup.ts';
 import type { BackupNote, HeldBackups } from '../../contracts/status/cluster-backup.ts';
+import { readJsonAnswer } from '../../lib/bounded-read.ts';
 import { openRevocationList } from '../../lib/pki/revocation.ts';
 import { connectTls } from '../../lib/pki/tls.ts';
 import { failureResponse } from '../../lib/rpc/authority-wire.ts';
@@ -21,6 +21,8 @@ import type { OperatorConfig } from '../operator-config.ts';
 
 export type Caller = Pick<OperatorConfig, 'tls' | 'revokedPath'>;
 type Peer = Pick<HostFacts, 'name' | 'migrationAddress' | 'peerPort'>;
+
+const answerBytesMax = 16 << 20;
 
 /** Edge hosts accept no connections, and are trusted with less. */
 export const keepsCopies = (facts: HostFacts): boolean =>
@@ -75,7 +77,7 @@ export class HostCopies {
           httpRequest({ createConnection: () => socket, method, path, headers }, resolve);
         pipeline(body(), sent.on('error', reject)).catch(reject);
       });
-      const answer = await json(response);
+      const answer = await readJsonAnswer(response, answerBytesMax);
       if (response.statusCode === 200) return answer;
       const { code, detail } = failureResponse.shape.failure.parse(answer);
       throw new CodedError(code, detail);

@@ -20,7 +20,7 @@ const size: Rule = (text) => {
 
 /** A repository's limit may have a rate for each time of day. */
 const rates: Rule = (text) =>
-  text.split(',').flatMap((part) => rateWarning(part.replace(/.*=/, '')) ?? []).join('; ') || null;
+  text.split(',').flatMap((part) => rateWarning(part.split('=').at(-1)!) ?? []).join('; ') || null;
 
 const milliseconds: Rule = (text) => (!isBare(text) ? null
   : `${text} is read as milliseconds (${formatMillis(Number(text))}); for seconds write ${text}s`);
@@ -64,7 +64,7 @@ export function valueWarnings(value: unknown, rules: Rules, path = ''): string[]
   }
   if (typeof value !== 'string' && typeof value !== 'number') return [];
   try {
-    const warning = rules.get(path.replace(/.*\./, ''))?.(String(value).trim()) ?? null;
+    const warning = rules.get(path.replace(/^.*\./, ''))?.(String(value).trim()) ?? null;
     return warning === null ? [] : [`${path} ${warning}`];
   } catch (error) {
     if (error instanceof RangeError) return [];

@@ -1,11 +1,13 @@
 /** Ledger backups as folders and as wire messages. Their content is opaque here. */
 import { createHash } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import { mkdir, readFile, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { CodedError } from '../../contracts/failures.ts';
 import { ledgerBackupManifest } from '../../contracts/ledger-backup.ts';
 import type { LedgerBackup } from '../../contracts/ledger-backup.ts';
 import { secretFileMode, writeFileAtomically } from '../../lib/atomic-file.ts';
+import { readInputFile } from '../../lib/input-file.ts';
 
 const manifestName = 'manifest.json';
 /** Bytes of a part on the wire: encoded it fills one frame as others are filled. */
@@ -39,10 +41,10 @@ export async function writeBackup(dir: string, { manifest, bytes }: LedgerBackup
 
 /** Failure: input/invalid for a folder that holds none, or a damaged one. */
 export async function readBackup(dir: string): Promise<LedgerBackup> {
-  const parsed = ledgerBackupManifest.safeParse(JSON.parse(
-    await readFile(join(dir, manifestName), 'utf8').catch(() => 'null')));
+  const path = join(dir, manifestName);
+  const parsed = ledgerBackupManifest.safeParse(existsSync(path) && readInputFile(path));
   if (!parsed.success) throw new CodedError('input/invalid', `${dir} holds no backup`);
-  const bytes = await readFile(join(dir, parsed.data.file));
+  const bytes = await inFolder(dir, readFile(join(dir, parsed.data.file)));
   if (sha256Of(bytes) === parsed.data.sha256) return { manifest: parsed.data, bytes };
   throw new CodedError('input/invalid', `${dir}: the backup is damaged (its digest differs)`);
 }

@@ -72,7 +72,7 @@ const ofDomains: Workflow<{ readonly host: string }, ProtectDomainsOutcome, Repl
 
 /** `NETWORK=SEGMENT`, or a segment for all other networks. */
 const segmentsOf = (texts: readonly string[]): Record<string, string> => Object.fromEntries(
-  texts.map((text) => /^(.+)=(.*)$/.exec(text)?.slice(1) ?? ['*', text]));
+  texts.map((text) => /^(.+)=(.*)$/s.exec(text)?.slice(1) ?? ['*', text]));
 
 /** Its command is `protect --libvirt`. */
 export const protectDomains = longOperation({

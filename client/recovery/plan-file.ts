@@ -10,8 +10,8 @@ import { planRules, valueWarnings } from '../input/value-warnings.ts';
 /** The path of a YAML or JSON file, or its content. */
 export type PlanSource = string | object;
 
-/** As large as a request to the API, and each of 1,000 VMs may use an anchor twice. */
-const limits = { bytesMax: 1024 * 1024, aliasCountMax: 2_000 };
+/** As large as a request to the API. */
+const limits = { bytesMax: 1024 * 1024 };
 
 export function readRecoveryPlan(plan: PlanSource, warn?: ClientContext['warn']): RecoveryPlan {
   const schema = z.preprocess((written) => {

@@ -5,7 +5,7 @@ import { readInputFile, readInputText } from '../../lib/input-file.ts';
 
 /** A directory becomes a `file://` URL. */
 export function readRepositoryUrl(text: string): string {
-  const [, scheme = 'file', place = ''] = /^(?:([\w+.-]+):\/\/)?(.*?)\/*$/s.exec(text) ?? [];
+  const [, scheme = 'file', place = ''] = /^(?:([\w+.-]+):\/\/)?(.*[^/])?/s.exec(text) ?? [];
   const isDirectory = text.includes('://') ? place.startsWith('/') : place !== '';
   if (scheme === 'file' && isDirectory) return `file://${resolve(place)}`;
   const isBucket = /^[a-z0-9][a-z0-9._-]+(\/\w[\w.=-]*)*$/.test(place);
@@ -15,7 +15,7 @@ export function readRepositoryUrl(text: string): string {
 }
 
 export function readStoreEndpoint(text: string, option: string): string {
-  if (/^https?:\/\/[^\s@?#/]+(\/[^\s?#]*)?$/.test(text)) return text.replace(/\/+$/, '');
+  if (/^https?:\/\/[^\s@?#/]+(\/[^\s?#]*)?$/.test(text)) return text.replace(/(?<!\/)\/+$/, '');
   throw new CodedError('input/invalid',
     `${option} takes a URL without credentials, e.g. https://s3.example.com:9000`);
 }

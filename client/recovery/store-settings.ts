@@ -26,7 +26,7 @@ export function readLockDays(text: string): number {
 }
 
 function readWindow(text: string): BandwidthWindow {
-  const [, from = '0:00', to = '0:00', rate = ''] = /^(?:(.*)-(.*)=)?(.*)$/s.exec(text) ?? [];
+  const [, from = '0:00', to = '0:00', rate = ''] = /^(?:([^-]*)-(.*)=)?(.*)$/s.exec(text) ?? [];
   const minuteOf = (time: string): number => {
     if (!/^(([01]?\d|2[0-3]):[0-5]\d|24:00)$/.test(time)) {
       throw invalid(`--bandwidth: ${JSON.stringify(time)} is not a time such as 08:00`);

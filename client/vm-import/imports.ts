@@ -13,7 +13,9 @@ import type { CreateVmOptions, Vms } from '../methods/vms.ts';
 import { OutcomeError } from '../outcome-error.ts';
 import { readVmName, refuseUnknownOptions } from '../parse.ts';
 import { localImageHost, refused } from './local-files.ts';
-import { descriptionBytesMax, readOvaDescriptor, unpackAdvice, unpackOva } from './ova.ts';
+import {
+  descriptionBytesMax, descriptionLimit, readOvaDescriptor, unpackAdvice, unpackOva,
+} from './ova.ts';
 import { membersOf } from './ovf-members.ts';
 import { unreadable } from './readers/foreign-vm.ts';
 import type { Choices, Difference, ForeignVm, LeftOut, SourceFile } from './readers/foreign-vm.ts';
@@ -53,7 +55,7 @@ const usualFolders = {
 
 /** Keys that a spec of ours does not have. */
 const proxmoxKey =
-  /^\s*((scsi|virtio|ide|sata|net|smbios)\d+|cores|cpu|ostype|bios|machine|agent|vga|vmgenid)\s*:/m;
+  /^((scsi|virtio|ide|sata|net|smbios)\d+|cores|cpu|ostype|bios|machine|agent|vga|vmgenid)\s*:/m;
 
 /** Windows shells write UTF-16. Other encodings differ only in names and comments. */
 function decode(bytes: Buffer): string {
@@ -93,11 +95,12 @@ async function describe(path: string): Promise<Description> {
     const root = parseXml(text);
     if (root.name === 'domain') return { format: 'libvirt', vm: readLibvirt(root) };
     if (root.name === 'Envelope') return { format: 'ovf', vm: readOvf(root) };
-  } else if (!text.includes('\0') && proxmoxKey.test(text)) {
+  } else if (!text.includes('\0') && proxmoxKey.test(text.replace(/^\s+/gm, ''))) {
     return { format: 'proxmox', vm: readProxmox(text, basename(path)) };
   }
+  const limit = bytes.length > descriptionBytesMax ? ` (${descriptionLimit})` : '';
   throw unreadable('it is not a libvirt domain, a Proxmox VM configuration, an OVF or an '
-    + 'uncompressed OVA. For a disk image or a spec, use `novacron vm create`');
+    + `uncompressed OVA${limit}. For a disk image or a spec, use \`novacron vm create\``);
 }
 
 /** Puts the file's name before the problems of its content. */

@@ -10,6 +10,7 @@ import { writeWithinSpace } from './local-files.ts';
 
 /** Descriptors with licence texts reach 1 MiB. */
 export const descriptionBytesMax = 8 << 20;
+export const descriptionLimit = `a description may have ${descriptionBytesMax >> 20} MiB`;
 const memberCountMax = 1_000;
 export const unpackAdvice = 'unpack the archive with `tar -xf`, and import its .ovf';
 
@@ -57,7 +58,7 @@ export async function readOvaDescriptor(path: string): Promise<{ name: string; b
   await walk(path, async (name, content, size) => {
     // macOS adds a `._` file beside each member.
     if (!/\.ovf$/i.test(name) || /(^|\/)\._/.test(name)) return false;
-    if (size > descriptionBytesMax) throw unreadable(`${name} is too large for a descriptor`);
+    if (size > descriptionBytesMax) throw unreadable(`${name} is too large: ${descriptionLimit}`);
     return found.push({ name, bytes: await buffer(content) }) > 0;
   });
   if (found[0] === undefined) throw unreadable('the archive has no .ovf descriptor');

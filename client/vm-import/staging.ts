@@ -25,6 +25,7 @@ import {
 
 const nobody = 65_534;
 const layerCountMax = 64;
+const manifestBytesMax = 1 << 20;
 const stateBytesMax = 64 << 20;
 
 async function withFile<T>(path: string, use: (file: FileHandle) => Promise<T>): Promise<T> {
@@ -92,7 +93,9 @@ export class Staging {
   async verify(path: string, named: string): Promise<void> {
     const { home, signal } = this.#options;
     for (const manifest of (await readdir(home)).filter((name) => /^[^.].*\.mf$/i.test(name))) {
-      if ((await stat(join(home, manifest))).size > 1 << 20) continue;
+      if ((await stat(join(home, manifest))).size > manifestBytesMax) {
+        throw refused(manifest, `a manifest may have ${formatBytes(manifestBytesMax)}`);
+      }
       const lines = (await readFile(join(home, manifest), 'utf8'))
         .matchAll(/^(SHA(?:1|256|512)) ?\((.+)\) ?= ?(\w+)/gm);
       for (const [, algorithm = '', name = '', digest = ''] of lines) {
@@ -236,7 +239,9 @@ export class Staging {
         throw refused(path, 'a backing file must be a raw or qcow2 image');
       }
       if (typeof layer.header === 'string') throw refused(path, layer.header);
-      if (index >= layerCountMax) throw refused(top, 'its backing chain is too long');
+      if (index >= layerCountMax) {
+        throw refused(top, `its backing chain has more than ${layerCountMax} images`);
+      }
       const alone = layerOptions('qcow2', String(index), null);
       await this.#qemuImg(folder, ['check', '-q', `json:${JSON.stringify(alone)}`]);
       if (layer.backing === null) return alone;

@@ -26,7 +26,8 @@ const byPage = (names: readonly string[]): Map<number, string[]> =>
   Map.groupBy(names, (name) => pageNumberOf(parsePiece(name)));
 
 const pack = (value: unknown): Buffer => gzipSync(JSON.stringify(value));
-const unpack = (data: Buffer): unknown => JSON.parse(gunzipSync(data).toString());
+const unpack = (data: Buffer): unknown =>
+  JSON.parse(gunzipSync(data, { maxOutputLength: 256 * mib }).toString());
 
 export function parseManifest(data: Buffer): Manifest {
   // Release 0.2.0 wrote one plain list of all pieces.

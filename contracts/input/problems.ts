@@ -4,6 +4,7 @@
  */
 import type { z } from 'zod';
 import { CodedError } from '../failures.ts';
+import { isTooDeep, tooDeep } from './nesting.ts';
 
 const problemCountMax = 20;
 const valueLengthMax = 80;
@@ -92,6 +93,7 @@ function problemsOf(issue: z.core.$ZodIssue, input: unknown, fieldName?: FieldNa
 export function tryInput<S extends z.ZodType>(
   schema: S, value: unknown, fieldName?: FieldName,
 ): { readonly data: z.infer<S> } | { readonly problems: readonly Problem[] } {
+  if (isTooDeep(value)) return { problems: [{ path: [], text: () => tooDeep }] };
   const parsed = schema.safeParse(value, { error: defaultExpectation });
   return parsed.success ? { data: parsed.data }
     : { problems: parsed.error.issues.flatMap((issue) => problemsOf(issue, value, fieldName)) };

@@ -3,11 +3,12 @@
  * log began earlier, its file `start` has the tree of the earlier records. That file needs no
  * signature, because no other tree leads to the signed root. So each folder verifies by itself.
  */
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { treeStart } from '../../contracts/api/audit.ts';
 import type { TreeStart } from '../../contracts/api/audit.ts';
 import { CodedError } from '../../contracts/failures.ts';
+import { readInputText } from '../input-file.ts';
 import { auditFiles } from './verify.ts';
 
 export const segmentDir = (dir: string, first: number): string =>
@@ -23,7 +24,7 @@ export function readStart(dir: string): TreeStart {
   const path = join(dir, auditFiles.start);
   if (!existsSync(path)) return { size: 0, subtrees: [] };
   try {
-    return treeStart.parse(JSON.parse(readFileSync(path, 'utf8')));
+    return treeStart.parse(JSON.parse(readInputText(path)));
   } catch (error) {
     throw new CodedError('audit/damaged', `${path} cannot be read`, error);
   }

@@ -12,14 +12,21 @@ export const auditFiles = {
   mlDsa: 'checkpoint.ml-dsa',
 } as const;
 
-/** The exact bytes of each complete line. */
+/** A record has a few KiB. This also leaves room for the zeros of a torn write. */
+const lineMibMax = 64;
+
+/** The exact bytes of each complete line. Failure: audit/damaged. */
 export async function* linesOfFile(path: string): AsyncGenerator<Buffer> {
-  let rest = Buffer.alloc(0);
+  let [held, heldBytes] = [[] as Buffer[], 0];
   for await (const chunk of createReadStream(path)) {
-    rest = Buffer.concat([rest, chunk as Buffer]);
+    let rest = chunk as Buffer;
     for (let end = rest.indexOf('\n'); end >= 0; end = rest.indexOf('\n')) {
-      yield rest.subarray(0, end);
-      rest = rest.subarray(end + 1);
+      yield Buffer.concat([...held, rest.subarray(0, end)]);
+      [held, heldBytes, rest] = [[], 0, rest.subarray(end + 1)];
+    }
+    held.push(rest);
+    if ((heldBytes += rest.length) > lineMibMax << 20) {
+      throw new CodedError('audit/damaged', `a line of ${path} is longer than ${lineMibMax} MiB`);
     }
   }
 }

@@ -90,7 +90,8 @@ function open(payload: Payload, keys: PayloadKeys): Payload {
   }
   const plainLength = data.readUInt32BE(2);
   if (plainLength > payloadBytesMax) {
-    throw new ValueError(`an encrypted payload claims ${plainLength} bytes`);
+    throw new ValueError(
+      `an encrypted payload claims ${plainLength} bytes, limit ${payloadBytesMax}`);
   }
   const key = keys.byId(id);
   if (key === null) throw new ValueError(`no payload key ${JSON.stringify(id.slice(0, 40))}`);

@@ -5,6 +5,7 @@ import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
 import { parseIdentityUri } from '../../contracts/identity.ts';
 import type { MlDsaSignature, MlDsaVerdict } from '../../contracts/api/ml-dsa.ts';
+import { isTooDeep, tooDeep } from '../../contracts/input/nesting.ts';
 import { reportSignature } from '../../contracts/recovery/drill.ts';
 import type { DrillReport, SignedDrillReport } from '../../contracts/recovery/drill.ts';
 import { canonicalJson } from '../canonical-json.ts';
@@ -50,6 +51,7 @@ export async function signReport(
 export function verifyReport(
   value: unknown, roots: readonly X509Certificate[], mlDsaKey?: string,
 ): SignedDrillReport & { signer: string; serial: string; mlDsa: MlDsaVerdict } {
+  if (isTooDeep(value)) throw refusal(`it is ${tooDeep}`);
   if (!envelope.safeParse(value).success) throw refusal('this is not a signed drill report');
   const { report, signature } = value as SignedDrillReport;
   let certificate: X509Certificate;

@@ -1,11 +1,13 @@
 /** Reads bandwidth traces, which have `seconds Mbit/s` on each line, onto the grid of samples. */
-import { readdirSync, readFileSync, statSync } from 'node:fs';
+import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { CodedError } from '../../contracts/failures.ts';
 import { sampleMs } from '../../contracts/forecast/forecast.ts';
+import { readBounded } from '../input-file.ts';
 import { quantile } from '../quantile.ts';
 
 const fileBytesMax = 256 << 20;
+const [lineCountMax, lineLengthMax] = [10_000_000, 100_000];
 /** Three months of samples. */
 const sampleCountMax = 4_000_000;
 /** A line holds until the next, but not across a pause this long and far above the usual one. */
@@ -16,12 +18,12 @@ const cellSeconds = sampleMs / 1e3;
 export type Trace = readonly number[];
 type Point = readonly [seconds: number, rate: number];
 
-const numberPattern = /^[+-]?(\d+\.?\d*|\.\d+)(e[+-]?\d+)?$/i;
+const numberPattern = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i;
 const missingPattern = /^([+-]?(nan|inf(inity)?)|#?n\/?a|null|none|-|)$/i;
 
 /** A comma is a decimal mark on a line that something else divides. */
 function fieldsOf(line: string): string[] {
-  const text = line.replaceAll('"', '').replace(/[\s,;]+$/, '');
+  const text = line.replaceAll('"', '').replace(/(?<![\s,;])[\s,;]+$/, '');
   const fields = text.split(/\s*[;\t]\s*|\s*,\s+|\s+/);
   return fields.length > 1 ? fields.map((field) => field.replace(',', '.')) : text.split(',');
 }
@@ -29,7 +31,15 @@ function fieldsOf(line: string): string[] {
 /** Lines before the first rate are a header. A missing rate is NaN. */
 function parsePoints(text: string): Point[] {
   const points: Point[] = [];
-  for (const [index, line] of text.normalize('NFKC').split(/\r\n|\r|\n/).entries()) {
+  const lineEnd = /\r\n|\r|\n/g;
+  for (let count = 1; lineEnd.test(text); count += 1) {
+    if (count > lineCountMax) throw new RangeError(`it has more than ${lineCountMax} lines`);
+  }
+  for (const [index, written] of text.split(lineEnd).entries()) {
+    if (written.length > lineLengthMax) {
+      throw new RangeError(`line ${index + 1} has more than ${lineLengthMax} characters`);
+    }
+    const line = written.normalize('NFKC');
     const [time = '', rate = '', ...rest] = fieldsOf(line.replace(/(^|\s)#(?!N).*/, '').trim());
     const isPair = numberPattern.test(time) && rest.length === 0
       && (numberPattern.test(rate) || (missingPattern.test(rate) && points.length > 0));
@@ -74,8 +84,11 @@ export function parseTrace(text: string): Trace {
 }
 
 function readTrace(path: string): Trace {
-  if (statSync(path).size > fileBytesMax) throw new RangeError('it is larger than 256 MiB');
-  const bytes = readFileSync(path);
+  const facts = statSync(path);
+  // A pipe does not tell its size.
+  const bytes = facts.size > fileBytesMax ? null
+    : readBounded(path, facts.isFile() ? facts.size : fileBytesMax);
+  if (!bytes || bytes.length > fileBytesMax) throw new RangeError('it is larger than 256 MiB');
   return parseTrace(new TextDecoder(bytes[0] === 0xff ? 'utf-16le' : 'utf-8').decode(bytes));
 }
 

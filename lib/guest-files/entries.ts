@@ -76,7 +76,8 @@ export async function listNames(
   for await (const chunk of fish.stream('ls0', folder, '-')) {
     const found = `${rest}${chunk.toString('latin1')}`.split('\0');
     if (found.some(({ length }) => length > nameBytesMax)) {
-      throw new CodedError('files/helper', `a name in ${textOf(folder)} is too long`);
+      throw new CodedError('files/helper',
+        `a name in ${textOf(folder)} is too long: more than ${nameBytesMax} bytes`);
     }
     rest = found.pop() ?? '';
     names = names.concat(found);

@@ -101,7 +101,8 @@ export class Guestfish {
     for await (const chunk of this.stream(name, ...words)) {
       answer += chunk.toString('latin1');
       if (answer.length > answerBytesMax) {
-        throw new CodedError('files/helper', `its answer to ${name} is too long`);
+        throw new CodedError('files/helper',
+          `its answer to ${name} is too long: more than ${answerBytesMax} bytes`);
       }
     }
     return answer.replace(/\n$/, '');

@@ -51,7 +51,7 @@ export async function listVolumes(fish: Guestfish, disks: readonly string[]): Pr
   const whole = await listDisks(fish);
   const diskNames = new Map(whole.map((device, at) => [device, disks[at]]));
   const partitions = await fish.lines('list-partitions');
-  const partitioned = new Set(partitions.map((one) => one.replace(/\d+$/, '')));
+  const partitioned = new Set(partitions.map((one) => one.replace(/(?<!\d)\d+$/, '')));
   const types = new Map<Raw, Raw>();
   for (const device of [
     ...whole.filter((one) => !partitioned.has(one)), ...partitions, ...await fish.lines('lvs'),

@@ -137,7 +137,7 @@ const extentLine =
   /^(?:RW|RDONLY)\s+(\d+)\s+(?:ZERO|(FLAT|VMFS|SPARSE)\s+"([^"]+)"(?:\s+(\d+))?)$/;
 
 function vmdkDescriptor(text: string): ImageHeader | string {
-  if (text.length >= headBytes) return 'its VMDK descriptor is too long';
+  if (text.length >= headBytes) return `its VMDK descriptor is longer than ${headBytes >> 20} MiB`;
   if (namesParent(text)) return hasParent;
   const extents: VmdkExtent[] = [];
   for (const line of text.split(/[\r\n\0]+/).map((one) => one.trim())) {

@@ -48,7 +48,10 @@ export class ImageFile {
   async table(position: number, length: number): Promise<Buffer> {
     this.requireLength(position + length);
     this.#tableBytes += length;
-    if (length > tableBytesMax || this.#tableBytes > this.size) throw invalidTables();
+    if (this.#tableBytes > this.size) throw invalidTables();
+    if (length > tableBytesMax) {
+      throw new Damage('it is damaged: a table is larger than 1 GiB; download or copy it again');
+    }
     return this.read(position, length);
   }
 

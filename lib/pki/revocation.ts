@@ -25,20 +25,23 @@ import { readAllRoots, readRoots } from './roots.ts';
 /** Certificates live at most 825 days: more revoked ones than this are a mistake. */
 const revokedCountMax = 100_000;
 /** Limit of an unpacked list: about 6,000 revoked certificates, which still fit one frame. */
-const listBytesMax = 4 * 1024 * 1024;
+export const listBytesMax = 4 * 1024 * 1024;
 /** An expired certificate is refused without a list, except where a clock is far behind. */
 export const expiredKeptMs = 30 * 86_400_000;
 /** Interval at which an idle process checks the file. */
 const pollEveryMs = 1_000;
 
 const serialText = z.string().regex(/^[0-9a-f]{2,40}$/);
+/** Counts first: a few compressed bytes can hold millions of items, each with its own complaint. */
+const listOf = <Item extends z.ZodType>(item: Item) =>
+  z.array(z.unknown()).max(revokedCountMax).pipe(z.array(item as z.ZodType<z.output<Item>>));
 const revokedFile = z.strictObject({
   version: z.literal(1),
   issuedAtMs: z.number(),
-  serials: z.array(serialText).max(revokedCountMax),
-  entries: z.array(z.strictObject({
+  serials: listOf(serialText),
+  entries: listOf(z.strictObject({
     serial: serialText, identity: z.string(), reason: z.string(), atMs: z.number(),
-  })).max(revokedCountMax),
+  })),
   signature: z.string(),
 });
 type RevokedFile = z.infer<typeof revokedFile>;
@@ -81,7 +84,7 @@ function parseRevoked(path: string, text: string, roots: readonly X509Certificat
   const parsed = revokedFile.safeParse(parseJson(path, text));
   if (!parsed.success) {
     throw new CodedError('input/invalid',
-      `${path}: ${z.prettifyError(parsed.error).slice(0, 300)}`);
+      `${path}: ${z.prettifyError({ issues: parsed.error.issues.slice(0, 3) }).slice(0, 300)}`);
   }
   if (!isSignedBy(parsed.data, roots)) {
     throw new CodedError('input/invalid', `${path}: the authority did not sign this list`);

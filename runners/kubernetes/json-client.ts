@@ -4,7 +4,7 @@ import { readFile } from 'node:fs/promises';
 import { request as plainRequest } from 'node:http';
 import type { IncomingMessage } from 'node:http';
 import { request as tlsRequest } from 'node:https';
-import { json } from 'node:stream/consumers';
+import { readJsonAnswer } from '../../lib/bounded-read.ts';
 import type { Server } from './config.ts';
 
 const answerMsMax = 30_000;
@@ -40,6 +40,7 @@ export const jsonClient = ({ url, tokenPath, caPath }: Server): JsonClient =>
     // A timeout while the body arrives also fails the response.
     request.on('error', () => undefined);
     const { statusCode = 0 } = response;
-    if (statusCode < 300) return await json(response) as Result;
-    throw new Refusal(statusCode, { ...await json(response).catch(() => null) as object });
+    if (statusCode < 300) return await readJsonAnswer(response) as Result;
+    const problem = await readJsonAnswer(response).catch(() => null);
+    throw new Refusal(statusCode, { ...problem as object });
   };

@@ -45,7 +45,7 @@ it.each([
   [/^1: .*no complete anchor/, 'a: &a [*a]'],
   [/^1: too large once/, bomb((alias) => `[${alias}, ${alias}]`)],
   [/^1: too large once/, bomb((alias) => `{<<: [${alias}, ${alias}]}`)],
-  [/^1: (nested too deeply|not YAML)/, '['.repeat(20_000)],
+  [/^1: nested more than 100 levels/, '['.repeat(20_000)],
   [/^1: more than 1 MiB without/, '#'.repeat(2 << 20)],
   [/^1: the files have more than 16 MiB/, '#'.repeat(17 << 20)],
 ])('refuses with %s', async (pattern, text) => {

@@ -1,6 +1,6 @@
 /** `novacron vm edit`, `resize`, `history`, `reboot`, `reset` and `logs`. */
 import { stripVTControlCharacters } from 'node:util';
-import { parse, stringify } from 'yaml';
+import { parse, parseDocument, stringify } from 'yaml';
 import type { InputOf } from '../../../client/definition.ts';
 import { specRules, valueWarnings } from '../../../client/input/value-warnings.ts';
 import { editVm, getVmLogs, listSpecVersions, rebootVm } from '../../../client/operations/vms.ts';
@@ -9,6 +9,7 @@ import { CodedError } from '../../../contracts/failures.ts';
 import type { SpecVersion } from '../../../contracts/guest/spec-versions.ts';
 import { formatBytes } from '../../../contracts/units.ts';
 import type { VmLogs } from '../../../contracts/vm-lifecycle.ts';
+import { expandedBytes } from '../../../lib/input-file.ts';
 import type { Context } from '../../context.ts';
 import { exitCodes } from '../../exit-codes.ts';
 import { withField } from '../../offer.ts';
@@ -20,7 +21,9 @@ function changeOf(text: string): [string, unknown] {
   const [, path, value = ''] = /^([^=]+)=(.*)$/s.exec(text) ?? [];
   try {
     if (path === undefined) throw new Error('write FIELD=VALUE, e.g. memory=4G');
-    return [path, /^([[{]|(true|false|null|)$)/.test(value) ? parse(value) : value];
+    if (!/^([[{]|(true|false|null|)$)/.test(value)) return [path, value];
+    expandedBytes(parseDocument(value).contents);
+    return [path, parse(value)];
   } catch (error) {
     throw new CodedError('input/invalid', `${text}: ${(error as Error).message.split('\n')[0]}`);
   }

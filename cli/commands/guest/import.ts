@@ -53,7 +53,7 @@ async function importVm(
     throw new CodedError('input/invalid', `--source ${text}: write NAME=FILE, e.g. vda=web.qcow2`);
   }));
   const segments = Object.fromEntries((flags.segment ?? []).map((text) => {
-    const [, network = '*', segment = text] = /^(.+)=(.*)$/.exec(text) ?? [];
+    const [, network = '*', segment = text] = /^(.+)=(.*)$/s.exec(text) ?? [];
     return [network, segment];
   }));
   const { name, cpuModel, host, start, leaveOut } = flags;

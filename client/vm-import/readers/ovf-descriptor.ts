@@ -54,7 +54,7 @@ export const ovirtAddress = (item: Part): (string | undefined)[] =>
 /** Gives the elements of OVF 0.9, which VirtualBox and oVirt still write, their later names. */
 function modernize(part: Part): void {
   const type = (part.name === 'Section' || part.name === 'Content')
-    && /(\w+)_Type$/.exec(part.peek('@type') ?? '')?.[1];
+    && /\b(\w+)_Type$/.exec(part.peek('@type') ?? '')?.[1];
   if (type) {
     part.name = type;
     part.parts = part.parts.filter(({ name }) => name !== '@type');

@@ -6,6 +6,8 @@ import { wholeNumber, type ForeignVm } from './foreign-vm.ts';
 
 /** Attributes that tell one element from another, and hold no secret. */
 const telling = ['@type', '@model', '@name', '@dev', '@key'];
+/** A label is searched again for each part below it, and the patterns are not all linear. */
+const cut = (text = ''): string => text.slice(0, 250);
 
 /** An element or a line; with a name such as `@size`, an attribute or an option. */
 export class Part {
@@ -27,9 +29,9 @@ export class Part {
 
   /** Such as `hostdev pci`. */
   get label(): string {
-    const own = this.name.replace('@', '');
+    const own = cut(this.name.replace('@', ''));
     return this.parts.length === 0 ? own
-      : [own, ...telling.map((key) => this.peek(key))].filter(Boolean).join(' ');
+      : [own, ...telling.map((key) => cut(this.peek(key)))].filter(Boolean).join(' ');
   }
 
   all(...names: string[]): Part[] {
@@ -139,7 +141,7 @@ function restOf(here: Rest): Rest[] {
 }
 
 const holds = (pattern: RegExp, part: Part, path: string): boolean =>
-  pattern.test(`${path}=${part.value ?? ''}`)
+  pattern.test(`${path}=${cut(part.value)}`)
   || part.parts.some((one) => holds(pattern, one, `${path}/${one.label}`));
 
 /** Lists each part that the reader has neither taken nor listed. */

@@ -6,6 +6,9 @@ import { ataSerial, builtInChannels } from './addresses.ts';
 import { ForeignVm, networkBoot, unreadable, type Drive, type SourceFile } from './foreign-vm.ts';
 import { listRest, Part } from './part.ts';
 
+/** A real file has some tens of settings, and repeats them for each snapshot. */
+const [lengthMax, keyCountMax] = [mib, 1_000];
+
 /** Splits a setting such as `a,b=1` into its options; one without a key is `defaultKey`. */
 function optionsOf(setting: Part, defaultKey: string, title = setting.name): Part {
   setting.title = title;
@@ -28,7 +31,7 @@ function fileOf(options: Part): SourceFile {
   const own = name.replace(/^\d+\/base-[^/]+\//, '');
   const folder = own.startsWith('iso/') ? 'template' : 'images';
   return { written: volume, path: storage === 'local' ? `/var/lib/vz/${folder}/${own}`
-    : storage === undefined ? name : own.replace(/.*\//, '') };
+    : storage === undefined ? name : own.replace(/^.*\//, '') };
 }
 
 function sizeOf(drive: Part): number | undefined {
@@ -156,7 +159,7 @@ function readBootOrder(vm: ForeignVm, config: Part): string[] {
   const boot = optionsOf(config.at('boot'), 'legacy');
   const order = boot.take('@order')?.split(/[; ]+/);
   if (order !== undefined) return order.map((name) => name.replace(/^net\d+$/, networkBoot));
-  return (boot.takeIf('@legacy', /^[acdn]+$/) ?? 'cd').split('').flatMap((letter) => (
+  return (boot.takeIf('@legacy', /^[acdn]{1,16}$/) ?? 'cd').split('').flatMap((letter) => (
     letter === 'c' ? config.take('bootdisk') ?? vm.namesOf('disk')
       : { d: vm.namesOf('cdrom'), n: networkBoot }[letter] ?? 'floppy'));
 }
@@ -187,6 +190,7 @@ const vitalKey = /^((hostpci|usb|virtiofs|parallel)\d+|args|bios|ivshmem|amd-sev
 function configOf(vm: ForeignVm, text: string): Part {
   const settings = new Map<string, Part>();
   let isCurrent = true;
+  if (text.length > lengthMax) throw unreadable(`it has more than ${lengthMax} characters`);
   for (const [index, line] of text.split(/\r\n?|\n/).map((one) => one.trim()).entries()) {
     if (/^\[.*\]$/.test(line)) {
       isCurrent = false;
@@ -195,11 +199,13 @@ function configOf(vm: ForeignVm, text: string): Part {
     // Proxmox stores a VM's notes as comments.
     if (isCurrent && line.startsWith('#')) settings.set('#', new Part('notes'));
     if (!isCurrent || line === '' || line.startsWith('#')) continue;
-    const [, key, value = ''] = /^([a-z][a-z0-9_-]*)\s*:\s*(.*)$/.exec(line) ?? [];
+    const [, key, value = ''] = /^([a-z][a-z0-9_-]*)\s*:\s*(.*)$/s.exec(line) ?? [];
     if (key === undefined) throw unreadable(`line ${index + 1} is not of the form "key: value"`);
     if (settings.has(key)) throw unreadable(`line ${index + 1}: ${key} appears twice; keep one`);
     // Proxmox writes neither comments nor quotes here, but people do.
-    settings.set(key, new Part(key, value.replace(/\s+[#;].*/, '').replace(/^"(.*)"$/, '$1')));
+    const bare = value.replace(/\s[#;].*/, '').trimEnd();
+    settings.set(key, new Part(key, bare.replace(/^"(.*)"$/, '$1')));
+    if (settings.size > keyCountMax) throw unreadable(`it has more than ${keyCountMax} settings`);
   }
   return new Part('config', '', [...settings.values()]);
 }

@@ -4,6 +4,13 @@ import { unreadable } from './foreign-vm.ts';
 import { Part } from './part.ts';
 
 const depthMax = 100;
+/** Counted before parsing. A node takes about 1 KiB, and nested namespaces take quadratic time. */
+const countLimits = [
+  [/<[^/]|=\s*["']/, 100_000, 'elements and attributes'],
+  [/\sxmlns\b/, 5_000, 'namespace declarations'],
+] as const;
+/** The parser only warns of attributes without quotes, which the count above misses. */
+const warningCountMax = 1_000;
 
 function partOf(element: Element, depth = 0): Part {
   if (depth > depthMax) throw unreadable(`its elements are nested more than ${depthMax} deep`);
@@ -22,11 +29,16 @@ function rootOf(text: string): Element {
   if (/<!(DOCTYPE|ENTITY)/.test(text)) {
     throw unreadable('it has a DOCTYPE or entity declaration; remove it');
   }
+  for (const [pattern, countMax, things] of countLimits) {
+    if (text.split(pattern, countMax + 2).length <= countMax + 1) continue;
+    throw unreadable(`it has more than ${countMax} ${things}`);
+  }
+  let warningCount = 0;
   let problem = 'it is empty';
   const parser = new DOMParser({ onError: (level, message, { locator }) => {
-    if (level === 'warning') return;
+    if (level === 'warning' && (warningCount += 1) <= warningCountMax) return;
     problem = `line ${(locator as { lineNumber?: number } | undefined)?.lineNumber ?? 1}: ${
-      message.replace(/.*Only one element.*/s, 'a second document begins; keep one')}`;
+      message.replace(/^.*Only one element.*/s, 'a second document begins; keep one')}`;
     throw new Error(message);
   } });
   try {

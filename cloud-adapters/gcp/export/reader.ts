@@ -43,7 +43,8 @@ export async function open(gcp: Gcp, point: DiskPoint, since?: DiskPoint): Promi
     const piece = index.get(number);
     if (piece === undefined) return null;
     const packed = await new RunFolder(gcp, run).read(exportObject(id), piece);
-    const data = await promisify(inflate)(packed, { chunkSize: blockBytes }).catch(() => packed);
+    const sizes = { chunkSize: blockBytes, maxOutputLength: blockBytes };
+    const data = await promisify(inflate)(packed, sizes).catch(() => packed);
     if (createHash('sha256').update(data).digest('hex') === piece.digest) return data;
     throw new CloudError('unknown-outcome', `piece ${number} of ${id} arrived damaged`);
   };

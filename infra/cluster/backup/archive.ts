@@ -4,7 +4,6 @@ import { createWriteStream } from 'node:fs';
 import { chmod, mkdir, open, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { Writable } from 'node:stream';
-import { json } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { createZstdCompress, createZstdDecompress } from 'node:zlib';
@@ -12,10 +11,13 @@ import { extract, pack } from 'tar-stream';
 import type { Pack } from 'tar-stream';
 import { z } from 'zod';
 import { CodedError } from '../../../contracts/failures.ts';
+import { readText } from '../../../lib/bounded-read.ts';
 import { damaged, decrypt, encrypt } from './cipher.ts';
 
 const manifestName = 'manifest.json';
 
+/** Of the manifest: enough for over a million files. */
+const listBytesMax = 256 << 20;
 const manifestSchema = z.object({
   version: z.literal(1),
   /** The release that wrote it. */
@@ -124,7 +126,7 @@ export async function readBackupFile(
       if (type !== 'file' || name.split('/').some((part) => part === '' || part === '..')) {
         throw damaged(path, `${name} is not a file inside the archive`);
       }
-      if (name === manifestName) manifest = await json(content);
+      if (name === manifestName) manifest = JSON.parse(await readText(content, listBytesMax, name));
       else found.push(await receive(content, member.header, into));
     }
   };
@@ -140,7 +142,11 @@ export async function readBackupFile(
   };
   const [taken, read] = await Promise.allSettled(
     [take(), pipeline(plain, createZstdDecompress(), members as never as Writable)]);
-  for (const step of [taken, read]) if (step.status === 'rejected') throw refusal ?? step.reason;
+  for (const step of [taken, read]) {
+    if (step.status === 'fulfilled') continue;
+    const error = (refusal ?? step.reason) as Error;
+    throw error instanceof CodedError || 'syscall' in error ? error : damaged(path, error.message);
+  }
   const { data } = manifestSchema.safeParse(manifest);
   if (data !== undefined && isDeepStrictEqual(data.files, found)) return data;
   throw damaged(path, 'its files are not those of its manifest');

@@ -3,9 +3,9 @@ import type { IncomingMessage } from 'node:http';
 import http from 'node:http';
 import https from 'node:https';
 import { userInfo } from 'node:os';
-import { json } from 'node:stream/consumers';
 import { z } from 'zod';
 import { CodedError } from '../../../contracts/failures.ts';
+import { readJsonAnswer } from '../../../lib/bounded-read.ts';
 import { readInputText } from '../../../lib/input-file.ts';
 import { pipeThrough } from '../../../lib/pipe-through.ts';
 import { isLoopbackHost } from '../../temporal/front-config.ts';
@@ -59,7 +59,7 @@ async function askVault(
       ...caPath !== undefined && { ca: readInputText(caPath) },
     }, resolve).on('error', reject).end(JSON.stringify({ [given]: text }));
   });
-  const answer = vaultAnswer.safeParse(await json(response).catch(() => null)).data;
+  const answer = vaultAnswer.safeParse(await readJsonAnswer(response).catch(() => null)).data;
   const result = answer?.data?.[wanted];
   if (response.statusCode === 200 && result !== undefined) return result;
   throw new Error(`status ${response.statusCode} ${

@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
 import { request } from 'node:https';
-import { text } from 'node:stream/consumers';
 import { CodedError } from '../../../contracts/failures.ts';
+import { answerBytesMax, readText } from '../../../lib/bounded-read.ts';
 import { addressText, ports } from '../machine.ts';
 import { credentialFiles, membersOf } from './config.ts';
 import type { DatabaseConfig } from './config.ts';
@@ -23,7 +23,7 @@ async function call(
       method, agent: false, signal: AbortSignal.timeout(callMsMax),
       ca: readFileSync(ca), cert: readFileSync(cert), key: readFileSync(key),
     }).on('error', () => undefined).end(JSON.stringify(body)), 'response') as [IncomingMessage];
-    const answer = await text(response);
+    const answer = await readText(response, answerBytesMax, 'the answer');
     if (String(response.statusCode).startsWith('2')) return answer;
     throw new Error(`${response.statusCode} ${answer.trim().slice(0, 300)}`);
   } catch (error) {

@@ -33,7 +33,7 @@ function nameOf({ input = {} }: AuditRecord, operation: OperationId): string {
   if (operation === 'setIncidentSettings') return 'cluster';
   const name = ['name', 'pool', 'vm', 'project', 'zone', 'plan', 'plan-name', 'path']
     .map((key) => input[key]).find((value) => value !== undefined);
-  return String(name).replace(/.*\//, '');
+  return String(name).replace(/^.*\//, '');
 }
 
 function fieldsOf({ changes, input = {} }: AuditRecord, operation: OperationId): string[] {

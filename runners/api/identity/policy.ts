@@ -42,7 +42,7 @@ export type Policy = (question: Question) => string | null;
 /** Validates the `added` policies against the actions. Failure: input/invalid, naming `source`. */
 export function loadPolicy(actions: readonly Action[], added = '', source = 'policy'): Policy {
   // A role alone must not lead around what a policy forbids.
-  const withheld = /\bforbid\s*(\(|\/\/)/.test(added.replace(/^\s*\/\/.*/gm, ''))
+  const withheld = /\bforbid\s*(\(|\/\/)/.test(added.replace(/^[ \t]*\/\/.*/gm, ''))
     ? actions.filter((one) => one.bypassesPolicies).map(({ id }) => id) : [];
   const policies = { staticPolicies: `${added}\n${builtIn(withheld)}` };
   // Validation takes a tenth of a second, which the built-in policies alone do not need.

@@ -1,8 +1,10 @@
 /** Instant queries against Prometheus's HTTP API, for rollout gates. */
 import { z } from 'zod';
 import { CodedError } from '../../../contracts/failures.ts';
+import { readJsonAnswer } from '../../../lib/bounded-read.ts';
 
 const timeoutMs = 10_000;
+const answerBytesMax = 16 << 20;
 const sample = z.tuple([z.number(), z.string()]);
 const reply = z.union([
   z.object({ status: z.literal('error'), error: z.string() }),
@@ -19,7 +21,10 @@ export async function highestSample(url: string | null, query: string): Promise<
   const answer: unknown = await fetch(`${url.replace(/\/+$/, '')}/api/v1/query`, {
     method: 'POST', body: new URLSearchParams({ query }), redirect: 'error',
     signal: AbortSignal.timeout(timeoutMs),
-  }).then((response) => response.json()).catch(() => {
+  }).then(({ body }) => readJsonAnswer(body!, answerBytesMax)).catch(({ message }: Error) => {
+    if (message.startsWith('the answer is larger')) {
+      throw new CodedError('rollout/refused', `${message}; aggregate the query, e.g. with max()`);
+    }
     throw new CodedError('rollout/pending', `no Prometheus answers at ${url}`);
   });
   const { data: parsed } = reply.safeParse(answer);

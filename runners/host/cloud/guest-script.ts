@@ -16,7 +16,8 @@ export const guestScript = (): string =>
 
 /** Parses the output of `guest.sh inspect`, which comes from an untrusted guest. */
 export function parseGuestFacts(output: string): GuestFacts {
-  const all = (key: string): string[] => [...new Set(output.split('\n'))]
+  const lines = [...new Set(output.split('\n'))];
+  const all = (key: string): string[] => lines
     .filter((line) => line.startsWith(`${key} `)).slice(0, 16)
     .map((line) => line.slice(key.length + 1, 200));
   const holds = (fact: string): boolean => all('true').includes(fact);

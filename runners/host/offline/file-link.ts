@@ -67,7 +67,16 @@ async function* framesOf(socket: TLSSocket): AsyncGenerator<Buffer, undefined> {
 const lost = (why: unknown): CodedError =>
   new CodedError('link/lost', why instanceof Error ? why.message : String(why), why);
 
-/** Failure of every method: link/lost. */
+function messageOf(frame: Buffer): Message {
+  try {
+    return message.parse(JSON.parse(frame.toString()));
+  } catch (error) {
+    throw new CodedError('link/refused', 'the peer sent a message that this release cannot read',
+      error);
+  }
+}
+
+/** Failure of every method: link/lost. `next` also has link/refused. */
 export class FileLink {
   readonly peerAddress: string;
   readonly #socket: TLSSocket;
@@ -87,13 +96,13 @@ export class FileLink {
       throw lost(error);
     });
     if (frame === undefined) throw lost('the peer closed the connection');
-    if (frame[0] === 0) {
+    if (frame[0] === 0 && frame.length >= blockHeadBytes) {
       return {
         kind: 'block', fileIndex: frame.readUInt8(1), offset: frame.readUIntBE(2, 6),
         data: frame.subarray(blockHeadBytes),
       };
     }
-    const received = message.parse(JSON.parse(frame.toString()));
+    const received = messageOf(frame);
     if (received.kind === 'failed') throw errorOf(received);
     return received;
   }

@@ -8,7 +8,7 @@ const handshake = Buffer.concat([
   Buffer.of(0, 0, 0, 1),
   Buffer.from('IHAVEOPT'), Buffer.of(0, 0, 0, 7, 0, 0, 0, 6), Buffer.alloc(6),
 ]);
-const optionReply = { bytes: 20, ack: 1, info: 3 } as const;
+const optionReply = { bytes: 20, ack: 1, info: 3, dataBytesMax: 65_536 } as const;
 const request = { bytes: 28, magic: 0x2560_9513, write: 1 } as const;
 const reply = { bytes: 16, noSpace: 28 } as const;
 /** With blocks of 256 KiB, this fills 2.5 Gbit/s at a round trip of 100 ms. */
@@ -33,8 +33,12 @@ export class NbdWriter {
     this.#socket.write(handshake);
     for (;;) {
       const head = await this.#read(optionReply.bytes);
-      const kind = head.readUInt32BE(12);
-      const text = (await this.#read(head.readUInt32BE(16))).toString();
+      const [kind, bytes] = [head.readUInt32BE(12), head.readUInt32BE(16)];
+      if (bytes > optionReply.dataBytesMax) {
+        throw new CodedError('disk/mirror',
+          `qemu-nbd: a reply of ${bytes} bytes, limit ${optionReply.dataBytesMax}`);
+      }
+      const text = (await this.#read(bytes)).toString();
       if (kind === optionReply.ack) return;
       if (kind !== optionReply.info) throw new CodedError('disk/mirror', `qemu-nbd: ${text}`);
     }

@@ -176,9 +176,11 @@ export class QmpClient {
           },
         );
       };
-      const reader = new LineReader(onLine, options.lineBytesMax ?? lineBytesMax);
+      const bytesMax = options.lineBytesMax ?? lineBytesMax;
+      const reader = new LineReader(onLine, bytesMax);
       socket.on('data', (chunk) => {
-        if (!reader.push(chunk)) fail(new CodedError('vmm/protocol', 'a line is too long'));
+        if (reader.push(chunk)) return;
+        fail(new CodedError('vmm/protocol', `a line is longer than ${bytesMax} bytes`));
       });
       socket.on('error', (error) =>
         fail(new CodedError('vmm/gone', `${socketPath}: ${error.message}`, error)),

@@ -60,7 +60,8 @@ function exchange(
   };
   const id = randomInt(2 ** 47);
   let isInSync = false;
-  let [linesLeft, bytesLeft] = [lineCountMax, options.bytesMax ?? lineBytesMax];
+  const { bytesMax = lineBytesMax } = options;
+  let [linesLeft, bytesLeft] = [lineCountMax, bytesMax];
   const reader = new LineReader((line) => {
     if ((linesLeft -= 1) < 0) return;
     if (isInSync) {
@@ -76,7 +77,9 @@ function exchange(
   }, lineBytesMax);
   socket.on('data', (chunk) => {
     bytesLeft -= chunk.length;
-    if (bytesLeft < 0 || !reader.push(chunk) || linesLeft < 0) fail('the reply is too long');
+    if (bytesLeft < 0 || !reader.push(chunk) || linesLeft < 0) {
+      fail(`the reply is too long: more than ${bytesMax} bytes or ${lineCountMax} lines`);
+    }
   });
   socket.on('error', (error) => fail(error.message));
   socket.on('close', () => fail('the channel was closed'));
