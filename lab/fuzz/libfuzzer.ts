@@ -8,7 +8,7 @@ import { runCommand } from '../command.ts';
 import { totalCpuSecondsOf } from '../processes.ts';
 import { buildExample } from '../rust-example.ts';
 import { readOutput } from './results.ts';
-import type { FuzzLine } from './results.ts';
+import type { Fuzzer, Turn, TurnResult } from './results.ts';
 
 const corpus = join(cacheDirectory, 'fuzz/corpus');
 /** Inputs that crashed are kept here. */
@@ -22,7 +22,7 @@ const limits = ['-max_len=32768', '-timeout=60', '-rss_limit_mb=1024'];
 const keptCharactersMax = 100_000;
 
 /** Builds the program and writes the seeds. Failure: internal, with cargo's last words. */
-export async function buildFuzzer(): Promise<{ program: string; targets: string[] }> {
+export async function rustFuzzer(): Promise<Fuzzer> {
   const program = await buildExample(
     'libfuzzer', ['--workspace', '--features', 'novacron-fuzz/libfuzzer'], {
       timeoutMs: buildMsMax,
@@ -30,14 +30,13 @@ export async function buildFuzzer(): Promise<{ program: string; targets: string[
     });
   mkdirSync(crashesFolder, { recursive: true });
   const names = await runCommand([program], { environment: { NOVACRON_FUZZ_SEEDS: corpus } });
-  return { program, targets: names.trim().split('\n') };
+  return { targets: names.trim().split('\n'), turn: (turn) => fuzzTurn(program, turn) };
 }
 
 /** Fuzzes until the turn's CPU time is used, however long a busy machine takes for that. */
-export async function fuzzTurn({ program, target, seed, cpuSecondsMax, signal }: {
-  readonly program: string; readonly target: string; readonly seed: number;
-  readonly cpuSecondsMax: number; readonly signal: AbortSignal;
-}): Promise<Omit<FuzzLine, 'kind' | 'commit'>> {
+async function fuzzTurn(
+  program: string, { target, seed, cpuSecondsMax, signal }: Turn,
+): Promise<TurnResult> {
   const child = spawn(program, [
     ...limits, `-seed=${seed}`, '-print_final_stats=1',
     `-artifact_prefix=${crashesFolder}/${target}-`, join(corpus, target),

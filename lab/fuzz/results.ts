@@ -10,13 +10,41 @@ export const fuzzLine = z.object({
   /** User and system time of all threads. */
   cpuSeconds: z.number(),
   inputs: z.int(),
-  /** Of this project's code, reached by the corpus in the end. */
-  edges: z.int(),
+  /** Inputs other than the seeds that were valid. Only TypeScript targets count them. */
+  accepted: z.int().optional(),
+  /** Of this project's code, reached by the corpus in the end. Only Rust targets count them. */
+  edges: z.int().optional(),
   peakMib: z.int(),
   /** A panic, a signal, a hang or too much memory; null: none. */
   crash: z.string().nullable(),
 });
 export type FuzzLine = z.infer<typeof fuzzLine>;
+
+export interface Turn {
+  readonly target: string;
+  readonly seed: number;
+  readonly cpuSecondsMax: number;
+  readonly signal: AbortSignal;
+}
+export type TurnResult = Omit<FuzzLine, 'kind' | 'commit'>;
+
+/** The targets of one language. */
+export interface Fuzzer {
+  readonly targets: readonly string[];
+  readonly turn: (turn: Turn) => Promise<TurnResult>;
+}
+
+/** `end` is the exit code or signal. A process that is killed prints no figures. */
+export function readTypeScriptOutput(
+  stdout: string, stderr: string, end: number | string | null,
+): Omit<TurnResult, 'target' | 'seed'> {
+  const [why = end === 'SIGXCPU' ? 'it hangs' : `exit ${end}`] =
+    /^(FATAL ERROR|\w*Error)\b.*/m.exec(stderr) ?? [];
+  return {
+    cpuSeconds: 0, inputs: 0, accepted: 0, peakMib: 0, ...JSON.parse(stdout || '{}') as object,
+    crash: end === 0 ? null : why.slice(0, 300),
+  };
+}
 
 /** What libFuzzer's output says of a turn; any exit code but 0 is a crash. */
 export function readOutput(
@@ -39,6 +67,15 @@ export const totalsOf = (lines: readonly FuzzLine[]) => ({
   crashes: lines.filter(({ crash }) => crash !== null).length,
 });
 
+/** By target, for those that count them. */
+export function acceptedOf(lines: readonly FuzzLine[]): Record<string, number> {
+  const sums: Record<string, number> = {};
+  for (const { target, accepted } of lines) {
+    if (accepted !== undefined) sums[target] = (sums[target] ?? 0) + accepted;
+  }
+  return sums;
+}
+
 /** The target that has had the least CPU time; undefined without targets. */
 export function nextTarget(
   targets: readonly string[], lines: readonly FuzzLine[],
@@ -54,7 +91,8 @@ export function fuzzPage(results: string): string {
   const row = (name: string, of: readonly FuzzLine[], edges: Cell = ''): Cell[] => {
     const { cpuMinutes, inputs, crashes } = totalsOf(of);
     const peak = Math.max(0, ...of.map(({ peakMib }) => peakMib));
-    return [name, cpuMinutes.toFixed(1), inputs.toLocaleString('en'), edges, peak, crashes];
+    return [name, cpuMinutes.toFixed(1), inputs.toLocaleString('en'),
+      acceptedOf(of)[name]?.toLocaleString('en') ?? '', edges, peak, crashes];
   };
   const crashes = lines.filter(({ crash }) => crash !== null)
     .map(({ target, commit, crash }) => `- ${target} (${commit}): ${crash}`);
@@ -63,7 +101,8 @@ export function fuzzPage(results: string): string {
     'Generated from [fuzz.jsonl](fuzz.jsonl) by `node infra/docs/generate.mjs`;',
     '[the guide](../testing/fuzzing.md) describes the targets.', '',
     ...markdownTable(
-      ['target', 'CPU minutes', 'inputs', 'edges reached', 'peak memory, MiB', 'crashes'], [
+      ['target', 'CPU minutes', 'inputs', 'accepted', 'edges reached', 'peak memory, MiB',
+        'crashes'], [
         ...[...Map.groupBy(lines, ({ target }) => target)]
           .map(([target, of]) => row(target, of, of.at(-1)?.edges)),
         row('**all**', lines),

@@ -1,4 +1,4 @@
-//! Fuzz targets: everything native that decodes a peer's bytes, and round trips of the encoders.
+//! Fuzz targets: native code that decodes a peer's bytes, and round trips of the encoders.
 //!
 //! A target is a plain function, and its seeds are made by the real encoders. `npm run fuzz` drives
 //! them with libFuzzer (docs/testing/fuzzing.md); `cargo test` shows that every seed is still
@@ -7,6 +7,7 @@
 mod codecs;
 mod frames;
 mod groups;
+mod lines;
 mod nbd;
 mod relay;
 mod tls;
@@ -36,6 +37,9 @@ pub const TARGETS: &[Target] = &[
     Target { name: "raft", run: groups::raft, seeds: groups::raft_seeds },
     Target { name: "raft-records", run: groups::records, seeds: groups::records_seeds },
     Target { name: "gossip", run: groups::gossip, seeds: groups::gossip_seeds },
+    Target { name: "volume-lines", run: lines::volume, seeds: lines::volume_seeds },
+    Target { name: "guard-command", run: lines::guard, seeds: lines::guard_seeds },
+    Target { name: "identity", run: lines::identity, seeds: lines::identity_seeds },
 ];
 
 /// Between the messages of an input. Unlike a length it survives bytes that are put in or left out.
