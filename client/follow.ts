@@ -56,7 +56,10 @@ export async function abortably<T>(
     return await new Promise<T>((resolve, reject) => {
       for (const source of sources) {
         source.throwIfAborted();
-        source.addEventListener('abort', () => reject(source.reason), { signal: ended.signal });
+        const abort = (): void => reject(source.reason);
+        source.addEventListener('abort', abort);
+        // With the `signal` option, Node removes only the newest listener after a collection.
+        ended.signal.addEventListener('abort', () => source.removeEventListener('abort', abort));
       }
       work(ended.signal).then(resolve, reject);
     });
