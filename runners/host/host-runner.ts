@@ -212,6 +212,10 @@ export class HostRunner {
         this.#context.log.error({ vm, error: String(error) }, 'handling a dead VMM failed');
       });
     });
+    this.#context.replication.events.on('left', (vm) => {
+      for (const part of [this.restores, this.restarts, this.#context.forecasts]) part.forget(vm);
+      this.ownership.noteStopped(vm);
+    });
     this.#context.replication.start();
     this.#context.domains.start();
     this.#domainGuard.start();

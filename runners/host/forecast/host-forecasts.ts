@@ -176,6 +176,10 @@ export class HostForecasts {
     return this.#rpos.get(vm)?.risk ?? null;
   }
 
+  forget(vm: VmName): void {
+    this.#rpos.delete(vm);
+  }
+
   /** It assumes that all memory and allocated blocks are sent once, uncompressed. */
   async #forecastWindow(question: WindowQuestion): Promise<TimeRange | null> {
     const { vm, target, bytesPerSecondMax, leftMs, lengthMs } = question;

@@ -56,6 +56,10 @@ export class CopyGuard {
         if (entry?.target === context.host) await this.witness.endsAtMs(entry);
       });
     });
+    events.on('left', (vm) => {
+      for (const map of [this.#entries, this.#cleared, this.#heads, this.#dueAtMs]) map.delete(vm);
+      this.witness.forget(vm);
+    });
     events.on('failure', (code, vm) => {
       if (code === 'replication/sealed') this.#inBackground(vm, () => this.recheck(vm));
     });

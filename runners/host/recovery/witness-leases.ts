@@ -55,4 +55,8 @@ export class WitnessLeases {
     if (lease.endsAtMs <= nowMs) await lease.asking;
     return lease.endsAtMs;
   }
+
+  forget(vm: VmName): void {
+    this.#leases.delete(vm);
+  }
 }

@@ -56,6 +56,8 @@ export interface ReplicationOptions extends Pick<ReplicatorParts, 'host' | 'log'
 interface ReplicationEvents {
   /** The ledger entry of a VM that has files here, and each change of it. */
   entry: [vm: VmName, entry: VmEntry | null];
+  /** It has no files here any more, and its name may never be used again. */
+  left: [vm: VmName];
   point: [point: TakenPoint];
   /** A caller has got its point, and may ask for the status next. */
   requestedPoint: [];
@@ -448,6 +450,7 @@ export class HostReplication implements DiskWatcher {
     this.#chains.forget(vm);
     this.#risks.forget(vm);
     for (const map of [this.#groupCuts, this.#opened]) map.delete(vm);
+    this.events.emit('left', vm);
   }
 
   /** Source of a migration: resolves when the VMM holds no snapshot, and takes none until `end`. */

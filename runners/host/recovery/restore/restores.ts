@@ -117,6 +117,10 @@ export class Restores {
     });
   }
 
+  forget(vm: VmName): void {
+    this.#fills.delete(vm);
+  }
+
   percentOf(vm: VmName): number {
     return this.#fills.get(vm)?.percent ?? 0;
   }
