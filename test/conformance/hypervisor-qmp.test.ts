@@ -298,6 +298,8 @@ describe.each(kinds)('$name', (kind) => {
       await images.letGo();
       await images.letGo();
     }
+    // Replication starts the server and adds its export in two steps, between which a check can end.
+    await monitor.qmp.execute('block-export-add', { arguments: { type: 'nbd', id: 'other', 'node-name': 'disk-root' } });
   }, 30_000);
 
   test('a mirror whose target dies hurts nobody and can be dropped', async () => {

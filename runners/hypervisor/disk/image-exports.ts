@@ -6,7 +6,7 @@
 import { CodedError } from '../../../contracts/failures.ts';
 import { diskNode } from '../command-line.ts';
 import { diskBackendPath } from '../hardware/disk-backends.ts';
-import { closeExports, openExports } from './mirror.ts';
+import { openExports, withdrawExports } from './mirror.ts';
 import { ignoreRefusal } from './mirror-end.ts';
 import type { CorrectBlock } from '../../data-plane/comparisons.ts';
 import type { DiskEndpoint } from '../../data-plane/sessions.ts';
@@ -64,14 +64,14 @@ export class DiskImages {
 
   /** Replaces any existing exports with read-only ones. */
   async serve(): Promise<void> {
-    await closeExports(this.#qmp);
+    await withdrawExports(this.#qmp);
     const [disks, socketPath] = [this.#disks, this.#socketPath];
     await openExports(this.#qmp, { disks, socketPath, writable: false });
   }
 
   /** As `serve`, with the blocks that the guest has written so far; after `noteWrites`. */
   async serveWritten(): Promise<void> {
-    await closeExports(this.#qmp);
+    await withdrawExports(this.#qmp);
     for (const disk of this.#disks) {
       await this.#removeBitmap(disk, shown);
       await this.#addBitmap(disk, shown, true);
@@ -103,9 +103,9 @@ export class DiskImages {
     }
   }
 
-  /** Leaves nothing of the check in the VMM. Idempotent. */
+  /** Leaves no export or bitmap of the check in the VMM. Idempotent. */
   async letGo(): Promise<void> {
-    await closeExports(this.#qmp);
+    await withdrawExports(this.#qmp);
     for (const disk of this.#disks) {
       await this.#removeBitmap(disk, shown);
       await this.#removeBitmap(disk, growing);

@@ -70,6 +70,11 @@ export async function closeExports(qmp: QmpClient): Promise<void> {
   if (otherCount === 0) await ignoreRefusal(qmp.execute('nbd-server-stop'));
 }
 
+/** Like `closeExports`, but the server stays: replication may be about to add an export to it. */
+export async function withdrawExports(qmp: QmpClient): Promise<void> {
+  await removeExports(qmp, exportPrefix);
+}
+
 /** Source: starts copying one disk to the export of that name behind `socketPath`. */
 export async function startMirror(
   qmp: QmpClient,
