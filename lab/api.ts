@@ -8,6 +8,7 @@ import { freePort } from '../runners/free-port.ts';
 import type { LabServices } from './compose.ts';
 import type { Lab } from './lab.ts';
 import { loopback } from './port-forwards.ts';
+import { unitEnvironment } from './unit-environment.ts';
 
 export interface LabApi {
   readonly url: string;
@@ -29,7 +30,10 @@ export const signedIn = ({ webUrl }: LabApi, url: string): string =>
  */
 export async function startApi(
   lab: Lab, { operatorConfigPath, uiUrl }: Pick<LabServices, 'operatorConfigPath' | 'uiUrl'>,
-  { settings = {}, copyTo }: { readonly settings?: object; readonly copyTo?: string } = {},
+  { settings = {}, copyTo, environment }: {
+    readonly settings?: object; readonly copyTo?: string;
+    readonly environment?: Readonly<Record<string, string>>;
+  } = {},
 ): Promise<LabApi> {
   const known = lab.notes['api'] as LabApi | undefined;
   if (known !== undefined && lab.isRunning('api')) return known;
@@ -51,6 +55,7 @@ export async function startApi(
   await lab.start({
     name: 'api', namespace: null, ready: 'line',
     command: [process.execPath, scriptPath('runners/api/main.ts'), '--config', config],
+    environment: { ...unitEnvironment('api'), ...environment },
   });
   if (known !== undefined) return known;
   const { secret: token } = await new ApiCaller(operator).call<{ secret: string }>(

@@ -81,6 +81,8 @@ export interface ComposeOptions {
    * adds fault points, gossip and a codec endpoint, and makes every migration a first one.
    */
   readonly settings?: 'tests' | 'init';
+  /** Default: development. The packaged server exists only once the set-up has built it. */
+  readonly temporalServer?: 'development' | 'packaged';
   /** Starts another Temporal than the dev server, and makes its namespace ready. */
   readonly startTemporal?: (
     lab: Lab, credentials: LabCredentials, codecUrl: string | null) => Promise<LabTemporal>;
@@ -145,12 +147,13 @@ export const temporalPath = (): string => {
 
 /** The dev server on the control namespace's loopback, and its TLS front on the lab's network. */
 async function startDevServer(
-  lab: Lab, credentials: LabCredentials, codecUrl: string | null,
+  { lab, temporalServer }: ComposeOptions, credentials: LabCredentials, codecUrl: string | null,
 ): Promise<LabTemporal> {
   const front = { address: lab.plan.controlAddress, port: labPorts.temporalFront };
   const config = lab.writeConfig('temporal', {
     ...temporalSettings({
-      temporalPath: temporalPath(), databasePath: join(lab.directories.data, 'temporal.db'),
+      temporalPath: temporalServer === 'packaged' ? null : temporalPath(),
+      databasePath: join(lab.directories.data, 'temporal.db'),
       namespace: 'default', port: labPorts.temporal, uiPort: labPorts.temporalUi,
       front: {
         listen: front, tls: credentials.of({ role: 'temporal', name: 'front' }),
@@ -163,6 +166,7 @@ async function startDevServer(
     name: 'temporal', namespace: lab.plan.controlNamespace, ready: 'line', isRaised: true,
     command: [
       process.execPath, scriptPath('infra/temporal/dev-server.ts'), '--config', config],
+    environment: unitEnvironment('temporal'),
   });
   return {
     front, namespace: 'default', ui: { address: loopback, port: labPorts.temporalUi },
@@ -290,7 +294,7 @@ function writeOperatorConfig(
 
 /** Starts everything and answers how this machine reaches it. */
 export async function composeLab(options: ComposeOptions): Promise<LabServices> {
-  const { lab, onStep = () => undefined, startTemporal = startDevServer } = options;
+  const { lab, onStep = () => undefined, startTemporal } = options;
   const controls = controlNames(options.controlCount ?? 1);
   const { ledgerCount = 1, leaseTtlMs, environmentOf = () => ({}), settings = 'tests' } = options;
   const credentials = await issueCredentials(lab, controls, ledgerNames(ledgerCount));
@@ -299,7 +303,7 @@ export async function composeLab(options: ComposeOptions): Promise<LabServices> 
   const codecPort = await freePort();
   const codecUrl = settings === 'init' ? null : `http://${loopback}:${codecPort}`;
   const [temporal] = await Promise.all([
-    startTemporal(lab, credentials, codecUrl),
+    startTemporal?.(lab, credentials, codecUrl) ?? startDevServer(options, credentials, codecUrl),
     startLedger(lab, {
       count: ledgerCount, leaseTtlMs, environmentOf, revokedPath: credentials.listFor('ledger'),
       voices: options.site?.voices ?? null, settings,

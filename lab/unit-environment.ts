@@ -5,7 +5,7 @@ import { installationRoot } from '../lib/installation.ts';
 
 /** Variables of `novacron-NAME.service`; throws when there is no such unit. */
 export function unitEnvironment(
-  name: 'control' | 'ledger' | 'runner' | 'api',
+  name: 'control' | 'ledger' | 'runner' | 'api' | 'temporal',
 ): Readonly<Record<string, string>> {
   const unit = readFileSync(join(installationRoot, `infra/host/novacron-${name}.service`), 'utf8');
   const words = [...unit.matchAll(/^Environment=(.*)$/gm)].flatMap(([, line = '']) =>

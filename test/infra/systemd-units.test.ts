@@ -51,7 +51,7 @@ test('the units that `init` writes start this installation', () => {
 });
 
 test('a lab gives its runners the environment that they have as services', () => {
-  for (const name of ['control', 'ledger', 'runner'] as const) {
+  for (const name of ['control', 'ledger', 'runner', 'api', 'temporal'] as const) {
     expect(unitEnvironment(name)).toMatchObject({
       MALLOC_ARENA_MAX: '2', NODE_OPTIONS: expect.stringMatching(/^--max-semi-space-size=\d+$/),
     });
