@@ -9,6 +9,7 @@ import { quantile } from '../../lib/quantile.ts';
 /** What is read of a process, or of the lab as a whole. */
 export const measures = [
   'memoryBytes', 'descriptors', 'threads', 'files', 'processes', 'historyEvents', 'historyBytes',
+  'bytes', 'interfaces', 'series', 'points',
 ] as const;
 export type Measure = (typeof measures)[number];
 
@@ -36,7 +37,12 @@ const few: Bound = { perMove: 0.05, noise: 4 };
 /** A leak of a buffer, a handle or a file a move is above these after some dozens of moves. */
 const boundOf: Readonly<Record<Measure, Bound>> = {
   memoryBytes: { perMove: 64 * kib, noise: 16 * kib * kib },
-  descriptors: few, threads: few, files: few, processes: few,
+  descriptors: few, threads: few, files: few, processes: few, interfaces: few,
+  bytes: { perMove: 64, noise: 16 * kib },
+  // A histogram appears with its first observation.
+  series: { perMove: 0.05, noise: 20 },
+  // Those of three minutes, which is how often maintenance thins them out.
+  points: { perMove: 0.05, noise: 90 },
   historyEvents: { perMove: 0.5, noise: 50 },
   historyBytes: { perMove: kib, noise: 64 * kib },
 };
@@ -48,7 +54,7 @@ export const boundFor = (who: string, what: Measure): Bound =>
   foreign[who]?.[what] ?? boundOf[what];
 
 /** Fewer readings in the later half of a life say nothing. */
-const readingsMin = 6;
+export const readingsMin = 6;
 
 /** What became of one measure of one process or place. */
 export interface Growth {
@@ -77,7 +83,10 @@ function slopesOf(life: readonly Reading[]): number[] {
     .map((other) => (other.value - one.value) / (other.moves - one.moves)));
 }
 
-function growthOfOne(readings: readonly Reading[]): Omit<Growth, 'who' | 'what'> {
+/** Of one measure of one process or place. */
+export function growthOfOne(
+  readings: readonly Reading[], bound: Bound,
+): Omit<Growth, 'who' | 'what'> {
   const [one] = readings;
   const lives = new Map<string, Reading[]>();
   for (const reading of readings) {
@@ -95,7 +104,6 @@ function growthOfOne(readings: readonly Reading[]): Omit<Growth, 'who' | 'what'>
   const perMove = quantile(slopes, 0.5);
   const span = Math.max(...halves.map((half) =>
     (half.at(-1)?.moves ?? 0) - (half[0]?.moves ?? 0)));
-  const bound = boundFor(one.who, one.what);
   const grows = perMove > bound.perMove && perMove * span > bound.noise;
   return { ...seen, perMove, grownBy: perMove * span, verdict: grows ? 'grows' : 'steady' };
 }
@@ -110,5 +118,8 @@ export function growthOf(readings: readonly Reading[]): Growth[] {
     else known.push(reading);
   }
   return [...all.values()].flatMap((known) => known.slice(0, 1).map(({ who, what }) => ({
-    who, what, ...growthOfOne(known) })));
+    who, what, ...growthOfOne(known, boundFor(who, what)) })));
 }
+
+export const figure = (value: number): string =>
+  (Math.abs(value) >= 100_000 ? `${(value / 1e6).toFixed(1)} M` : String(Math.round(value)));

@@ -132,6 +132,9 @@ it('warns of an RPO that a slowing path is about to miss', async () => {
   expect(lags.findIndex(({ isWarned }) => isWarned)).toBeGreaterThan(0);
   expect(lags.findIndex(({ isWarned }) => isWarned)).toBeLessThanOrEqual(lags.findIndex(({ lagMs }) => lagMs > rpoMs));
   expect((await records(forecasts))[0]).toMatchObject({ decision: 'rpo', path: 'repository/far', actualMs: expect.any(Number) });
+  expect(forecasts.rpoRisk(vm)).not.toBeNull();
+  forecasts.forget(vm);
+  expect(forecasts.rpoRisk(vm)).toBeNull();
 });
 
 const copying = (bytesOnWire: number): SessionProgress => ({
