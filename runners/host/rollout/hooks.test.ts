@@ -47,6 +47,10 @@ describe('a maintenance hook', () => {
     expect(await end(first)).toContain('was killed after');
   });
 
+  it.each([30, 365])('runs to its end with a timeout of %d days', async (days) => {
+    expect(await end(runner('sleep 0.1'), days * 86_400_000)).toBe('done');
+  });
+
   it('reports a missing program', async () => {
     const hooks = { patch: { command: [join(stateDir, 'none')], reboots: false } };
     expect(await end(runner('', { hooks }))).toContain('did not start');

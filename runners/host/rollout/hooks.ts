@@ -23,6 +23,8 @@ export interface HookOptions extends Pick<HostConfig, 'name' | 'stateDir' | 'hoo
 const noteShape = z.object({
   request: z.string(), bootId: z.string(), hasEnded: z.boolean(), failure: z.string().nullable(),
 });
+/** Node fires a timer of more than 24.8 days at once. */
+const runMsMax = 24 * 86_400_000;
 const kernelBootId = (): Promise<string> => readFile('/proc/sys/kernel/random/boot_id', 'utf8');
 
 /** Returns why the hook failed, or null. Its output may hold secrets, so it stays on the host. */
@@ -86,7 +88,7 @@ export class Hooks {
         writeDurably(notePath, JSON.stringify({ request, bootId, hasEnded, failure }));
       await save(false, null);
       // If the end cannot be saved, the next poll reports an interruption.
-      ending = execute(hook, logPath, timeoutMs).catch(String)
+      ending = execute(hook, logPath, Math.min(timeoutMs, runMsMax)).catch(String)
         .then((failure) => save(true, failure)).catch(() => undefined);
       throw pending;
     } finally {
