@@ -32,6 +32,14 @@ test('a serial log keeps its end and restarts empty while the VMM appends to it'
   expect(readFileSync(paths.serialLog, 'utf8')).toBe('next');
 });
 
+test.each(['vmm.log', 'volume-links.log', 'swtpm.log'])('%s is bounded too', async (name) => {
+  const paths = pathsOf('helped');
+  const log = join(paths.directory, name);
+  writeFileSync(log, Buffer.alloc(logBytesMax + 1));
+  await rotateLogs(paths);
+  expect([statSync(log).size, statSync(`${log}.1`).size]).toEqual([0, logBytesMax]);
+});
+
 test('a link in the place of the log is not followed', async () => {
   const paths = pathsOf('linked');
   writeFileSync(join(folder, 'other'), Buffer.alloc(logBytesMax + 1));

@@ -1,4 +1,4 @@
-/** Bounds the logs that a VMM appends to, because a guest decides how much it prints. */
+/** Bounds the logs of a VMM and its helpers, because a guest decides how much it prints. */
 import { constants } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { basename, join } from 'node:path';
@@ -19,7 +19,7 @@ export const previousLog = (paths: VmPaths, log: string): string => join(
  * a log, so output written between the two steps is lost.
  */
 export async function rotateLogs(paths: VmPaths): Promise<void> {
-  for (const log of [paths.serialLog, paths.vmmLog]) {
+  for (const log of [paths.serialLog, paths.vmmLog, paths.volumeLinksLog, paths.tpmLog]) {
     const file = await open(log, constants.O_WRONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK)
       .catch(() => null);
     try {

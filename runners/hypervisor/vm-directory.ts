@@ -31,6 +31,8 @@ export interface VmPaths extends VaultPaths {
   readonly exitFile: string;
   readonly guardSocket: string;
   readonly vmmLog: string;
+  readonly volumeLinksLog: string;
+  readonly tpmLog: string;
   readonly kernel: string;
   readonly initrd: string;
   readonly seed: string;
@@ -68,6 +70,8 @@ export function vmPaths(vmsDirectory: string, vm: VmName): VmPaths {
     exitFile: join(directory, 'exit.json'),
     guardSocket: join(directory, 'guard.sock'),
     vmmLog: join(directory, 'vmm.log'),
+    volumeLinksLog: join(directory, 'volume-links.log'),
+    tpmLog: join(directory, 'swtpm.log'),
     kernel: join(directory, 'kernel'),
     initrd: join(directory, 'initrd'),
     seed: join(directory, 'seed.iso'),

@@ -114,7 +114,7 @@ async function startLink({ config, vm, spec, paths, uid }: Links, disk: string):
     socket: volumeSocket(paths, disk), epochPath: epochPath(paths), recordPath: record,
   })}\n`);
   const [program = '', ...before] = config.command;
-  const log = await open(join(paths.directory, 'volume-links.log'), 'a', 0o600);
+  const log = await open(paths.volumeLinksLog, 'a', 0o600);
   let ended: string | null = null;
   try {
     const child = spawn(program, [...before, 'link', '--config', configPath], {

@@ -6,7 +6,6 @@
 import { spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { lstat, open, rm } from 'node:fs/promises';
-import { join } from 'node:path';
 import { CodedError } from '../../../contracts/failures.ts';
 import { pollUntil } from '../../../lib/poll.ts';
 import { recordSideProcess } from '../disk/volume-links.ts';
@@ -24,8 +23,9 @@ export const hasSwtpm = (): Promise<boolean> =>
 export async function startTpm(paths: VmPaths, uid: number): Promise<void> {
   // A new VM has an empty state file, which swtpm would take for a damaged one.
   if ((await lstat(paths.tpmState).catch(() => null))?.size === 0) await rm(paths.tpmState);
-  const logPath = join(paths.directory, 'swtpm.log');
-  const log = await open(logPath, 'w', 0o600);
+  await rm(paths.tpmLog, { force: true });
+  // It appends, so that it continues at the start of a log that was rotated.
+  const log = await open(paths.tpmLog, 'a', 0o600);
   // It parses the guest's commands and is outside the VM's scope, so it gets an empty network.
   const child = spawn('unshare', [
     '--net', `--setuid=${uid}`, `--setgid=${uid}`, '--', 'swtpm',
@@ -46,5 +46,5 @@ export async function startTpm(paths: VmPaths, uid: number): Promise<void> {
     { timeoutMs: readyMsMax, intervalMs: 10 });
   if (isReady && ended === null) return;
   throw new CodedError('vm/start-failed',
-    `swtpm: ${ended ?? 'not ready'}: ${(await readTail(logPath, 400)).trim()}`);
+    `swtpm: ${ended ?? 'not ready'}: ${(await readTail(paths.tpmLog, 400)).trim()}`);
 }
