@@ -8,6 +8,18 @@ import type { SharedFile } from '../shared/shared-file.ts';
 export const tokenPrefix = 'nct_';
 const tokenCountMax = 10_000;
 
+/** A token that has made another stays, because `heldBy` finds the other's user through it. */
+function dropOldestExpired(tokens: Map<string, ApiToken>, nowMs: number): void {
+  const makers = new Set([...tokens.values()].map(({ createdBy }) => createdBy));
+  const [oldest] = [...tokens]
+    .filter(([, { name, expiresAtMs }]) => expiresAtMs <= nowMs && !makers.has(`token:${name}`))
+    .sort(([, a], [, b]) => a.expiresAtMs - b.expiresAtMs);
+  if (oldest === undefined) {
+    throw new CodedError('input/invalid', `there are ${tokenCountMax} tokens: revoke some`);
+  }
+  tokens.delete(oldest[0]);
+}
+
 export class Tokens {
   /** By digest. */
   readonly #file: SharedFile<ApiToken>;
@@ -38,9 +50,7 @@ export class Tokens {
       if (this.list().some(({ name }) => name === token.name)) {
         throw new CodedError('api/exists', `the token ${token.name}`);
       }
-      if (tokens.size >= tokenCountMax) {
-        throw new CodedError('input/invalid', `there are ${tokenCountMax} tokens: revoke some`);
-      }
+      if (tokens.size >= tokenCountMax) dropOldestExpired(tokens, token.createdAtMs);
       const secret = `${tokenPrefix}${randomBytes(32).toString('base64url')}`;
       tokens.set(hash('sha256', secret), token);
       return secret;
