@@ -2,7 +2,8 @@
 import type { CalendarSpecDescription as Calendar, Range } from '@temporalio/client';
 
 const minuteMs = 60_000;
-const weekMs = 7 * 24 * 60 * minuteMs;
+const hourMs = 60 * minuteMs;
+const weekMs = 7 * 24 * hourMs;
 const months = ['JAN', 'FEB', 'MAR', 'APR', 'MAY', 'JUN', 'JUL', 'AUG', 'SEP', 'OCT', 'NOV', 'DEC'];
 const weekdays = ['SUN', 'MON', 'TUE', 'WED', 'THU', 'FRI', 'SAT'];
 
@@ -21,8 +22,11 @@ const firesAt = ({ minute, hour, dayOfMonth, month, dayOfWeek }: Calendar, local
   && includes(dayOfMonth, local.getUTCDate()) && includes(month, local.getUTCMonth(), months)
   && includes(dayOfWeek, local.getUTCDay(), weekdays);
 
-/** The next year's changes of the clock, each from one local time to another. */
-function* clockChanges(timeZone: string, nowMs: number): Generator<[number, number]> {
+/** At the instant `atMs`, the clock goes from one local time to another. */
+type ClockChange = Readonly<Record<'atMs' | 'fromMs' | 'toMs', number>>;
+
+/** Those of the next year. */
+function* clockChanges(timeZone: string, nowMs: number): Generator<ClockChange> {
   const format = new Intl.DateTimeFormat('en', { timeZone, timeZoneName: 'longOffset' });
   const offsetAt = (ms: number): number =>
     -Date.parse(`1970-01-01T00:00${format.format(ms).split('GMT')[1] || 'Z'}`);
@@ -34,18 +38,27 @@ function* clockChanges(timeZone: string, nowMs: number): Generator<[number, numb
       if (offsetAt(middle) === offsetAt(before)) before = middle;
       else after = middle;
     }
-    yield [after + offsetAt(before), after + offsetAt(after)];
+    yield { atMs: after, fromMs: after + offsetAt(before), toMs: after + offsetAt(after) };
   }
 }
 
-function clockWarning(calendar: Calendar, [fromMs, toMs]: [number, number]): string[] {
-  for (let ms = Math.min(fromMs, toMs); ms < Math.max(fromMs, toMs); ms += minuteMs) {
-    if (!firesAt(calendar, new Date(ms))) continue;
-    const time = new Date(ms).toISOString().replace(/(.*)T(.{5}).*/, '$2 on $1');
-    return [`daylight saving ${toMs > fromMs ? `skips ${time}, so it will not fire then`
-      : `repeats ${time}, so it may fire twice`}, unlike cron; choose another hour, or UTC`];
+/** The first firing between two local times, as text. */
+function firingIn(calendar: Calendar, fromMs: number, toMs: number): string | null {
+  for (let ms = fromMs; ms < toMs; ms += minuteMs) {
+    const local = new Date(ms);
+    if (firesAt(calendar, local)) return local.toISOString().replace(/(.*)T(.{5}).*/, '$2 on $1');
   }
-  return [];
+  return null;
+}
+
+function effectOf(calendar: Calendar, { atMs, fromMs, toMs }: ClockChange): string | null {
+  const skipped = firingIn(calendar, fromMs, toMs);
+  if (skipped !== null) return `skips ${skipped}, so it will not fire then`;
+  const repeated = firingIn(calendar, toMs, fromMs);
+  if (repeated !== null) return `repeats ${repeated}, so it may fire twice`;
+  // Unless the zone is west of UTC, Temporal takes the hour before for the repeated one.
+  const before = toMs < fromMs && toMs >= atMs ? firingIn(calendar, toMs - hourMs, toMs) : null;
+  return before && `repeats the hour after ${before}, so it may fire twice`;
 }
 
 /** `calendar` is Temporal's reading of the line. */
@@ -59,6 +72,7 @@ export function cronWarnings(
     .../^[*?]/.test(day) || /^[*?]/.test(weekday) ? [] : [`it fires only on days that match both ${
       day} and ${weekday}; cron fires on either, for which you need two schedules`],
     ...isHourly ? []
-      : [...clockChanges(timeZone, nowMs)].flatMap((change) => clockWarning(calendar, change)),
+      : [...clockChanges(timeZone, nowMs)].flatMap((change) => effectOf(calendar, change) ?? [])
+        .map((effect) => `daylight saving ${effect}, unlike cron; choose another hour, or UTC`),
   ];
 }

@@ -101,6 +101,7 @@ describe.skipIf(bench.env === null)('schedules', () => {
 
   it.each([
     ['0 2 * * *', 'Europe/Berlin', /skips 02:00 on \d+-03-/], ['30 1 * * SUN', 'America/New_York', /repeats 01:30 on \d+-11-/],
+    ['@daily', 'Europe/London', /repeats the hour after 00:00 on \d+-10-/], ['@daily', 'America/New_York', /^$/],
     ['@daily', 'America/Santiago', /skips 00:00/], ['0 4 1,15 * FRI', 'UTC', /match both/],
     ['0 3 * * *', 'Europe/Berlin', /^$/], ['0 2 * * SAT', 'Europe/Berlin', /^$/], ['@hourly', 'Europe/Berlin', /^$/],
     ['0 4 */2 * FRI', 'UTC', /^$/], ['0 1-3 * 2-4 5-7', 'Europe/Berlin', /skips 02:00[^;]*;[^;]*$/],

@@ -43,6 +43,8 @@ const days: Readonly<Record<string, string>> = {
   'The first of each month': '1 * *',
 };
 const [byInterval, byCron] = ['At an interval', 'By a cron line'];
+/** Daylight saving skips an earlier hour once a year, and with it that night's firing. */
+const usualTime = '04:00';
 
 function ScheduleFields() {
   const [task, setTask] = useState<Task>('Back up a VM');
@@ -55,7 +57,7 @@ function ScheduleFields() {
       <Choice label="When" name="when" of={[...Object.keys(days), byInterval, byCron]} value={when}
         onChoose={setWhen} />
       {when in days
-        && <label>Time<input type="time" name="time" defaultValue="02:00" required /></label>}
+        && <label>Time<input type="time" name="time" defaultValue={usualTime} required /></label>}
       {when === byCron && <Field label="Cron line" name="cron" hint="0 2 * * SAT" isRequired />}
       {when === byInterval && <Field label="Interval" name="every" hint="e.g. 6h" isRequired />}
       {when !== byInterval && <Field label="Time zone" name="timeZone" isRequired

@@ -131,7 +131,7 @@ describePage('protection in the page', { raise: () => RestoreStage.raise(2, { vo
       await sees('was created, and first runs');
       await click('button', 'Close');
     }
-    await sees('0 2 * * SUN (Europe/Berlin)');
+    await sees('0 4 * * SUN (Europe/Berlin)');
     await web.illustrate('schedules');
     await click('link', 'backup-db');
     await sees('30 3 * * * (Europe/Berlin)');
