@@ -17,6 +17,8 @@ export interface CommandOutput {
 
 export class JoinedCluster {
   readonly lab: Lab;
+  /** Words before each command, such as `env NAME=VALUE`. */
+  prefix: readonly string[] = [];
 
   private constructor(lab: Lab) {
     this.lab = lab;
@@ -43,7 +45,7 @@ export class JoinedCluster {
   /** Runs `novacron …` in a host's namespace, with the first host's operator configuration. */
   run(host: number, ...args: string[]): Promise<CommandOutput> {
     const [program = '', ...rest] = commandIn(this.lab.host(host).namespace,
-      [process.execPath, scriptPath('cli/main.ts'), ...args]);
+      [...this.prefix, process.execPath, scriptPath('cli/main.ts'), ...args]);
     const env = { ...process.env, [labVariable]: this.lab.id,
       NOVACRON_CONFIG: join(this.dir(1), 'etc/operator.json') };
     return new Promise((resolve) => execFile(program, rest, { env }, (error, stdout, stderr) =>
