@@ -2,7 +2,7 @@
 import { expect, it, onTestFinished } from 'vitest';
 import { FastTier } from '../../lab/machines/fast-tier.ts';
 import { tutorialCommands } from '../../lab/scenarios/machines/manual.ts';
-import { bringFiles, readersMachines, Terminal } from '../../lab/scenarios/machines/reader.ts';
+import { bringDeb, bringFiles, readersMachines, Terminal } from '../../lab/scenarios/machines/reader.ts';
 import { describeWith, missingForLab } from '../support/lab-needs.ts';
 import { testMsMax } from '../support/machines-demo.ts';
 
@@ -14,6 +14,7 @@ describeWith('the tutorial', missingForLab(), () => {
   it('leads to a passed drill, and its commands print what it shows', async () => {
     const tier = await FastTier.raise(readersMachines);
     onTestFinished(() => tier.lower(), testMsMax);
+    await bringDeb(tier, console.log);
     await bringFiles(tier, 'small', console.log);
     const terminal = new Terminal(tier, console.log);
     for (const command of tutorialCommands()) {

@@ -1,29 +1,31 @@
 /**
- * A cluster made by release 16ff700 is upgraded process by process under a running VM. Its ledger,
- * certificates, keys, Temporal database and VM directory are used as they are. The release's
- * TypeScript comes from git; it runs on this build's native programs.
+ * A cluster made by release 16ff700 is upgraded by the manual's steps for machines that were set up
+ * by hand, under a running VM and a migration. That release had no package, repositories, tokens or
+ * SDKs, and only its own schedule. Its TypeScript runs on this build's native programs.
  */
 import { execFile } from 'node:child_process';
 import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+import { sweepScheduleId } from '../../infra/temporal/namespace.ts';
 import { meetGuest } from '../../lab/bench/measure.ts';
-import { servicesOf } from '../../lab/compose.ts';
+import { connectLabTemporal, servicesOf } from '../../lab/compose.ts';
 import { Lab } from '../../lab/lab.ts';
 import { listLabs, readLabState } from '../../lab/state.ts';
-import { installationRoot, scriptPath } from '../../lib/installation.ts';
+import { installationRoot, scriptPath, version } from '../../lib/installation.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { until } from '../support/move-stage.ts';
 import { unpackRelease } from '../support/released-source.ts';
 
 const run = promisify(execFile);
 const purpose = `release-${process.pid}`;
+const patiently = { timeout: 180_000, interval: 1_000 };
 
 describeInLab('a cluster of release 16ff700', () => {
   let release = '';
   let lab: Lab;
-  let firstMigration = '';
+  let [firstMigration, bootId] = ['', ''];
 
   async function novacron(root: string, ...args: string[]) {
     const config = lab === undefined ? {} : { NOVACRON_CONFIG: servicesOf(lab)!.operatorConfigPath };
@@ -35,15 +37,32 @@ describeInLab('a cluster of release 16ff700', () => {
     expect(await novacron(root, 'migrate', 'demo', '--to', target, '--watch'))
       .toMatchObject({ outcome: 'completed' });
 
-  async function upgrade(name: string, script: string, ...args: string[]): Promise<void> {
-    const host = lab.plan.hosts.find((one) => name === `host-${one.name}`);
-    const spec = {
-      name, namespace: host?.namespace ?? lab.plan.controlNamespace, ready: 'line' as const,
-      command: [process.execPath, scriptPath(script), ...args,
-        '--config', join(lab.directories.data, `${name}.json`)],
-    };
+  const configOf = (name: string): string => join(lab.directories.data, `${name}.json`);
+  /** A process of this build, with the configuration that the release wrote. */
+  const specOf = (name: string, script: string, ...args: string[]) => ({
+    name, ready: 'line' as const,
+    namespace: lab.plan.hosts.find((one) => name === `host-${one.name}`)?.namespace ?? lab.plan.controlNamespace,
+    command: [process.execPath, scriptPath(script), ...args, '--config', configOf(name)],
+  });
+
+  async function restart(name: string, script: string, ...args: string[]): Promise<void> {
+    const spec = specOf(name, script, ...args);
     await lab.process(spec)!.stop();
     await lab.start(spec);
+  }
+
+  async function replaceRunner(host: string): Promise<void> {
+    await run(process.execPath, [scriptPath('runners/host/local-cli.ts'),
+      '--socket', join(lab.directories.runtime, host, 'host.sock'), 'finish']);
+    await lab.start(specOf(`host-${host}`, 'runners/host/main.ts'));
+  }
+
+  /** In the profile `lab`, a worker routes new workflows to itself. */
+  async function overlapControlWorkers(): Promise<void> {
+    lab.writeConfig('control-new', { ...JSON.parse(readFileSync(configOf('control'), 'utf8')),
+      buildId: version, metrics: null, codec: null, faultSocket: null });
+    await lab.start(specOf('control-new', 'runners/control/main.ts'));
+    process.kill(lab.process(specOf('control', 'runners/control/main.ts'))!.pid, 'SIGUSR2');
   }
 
   async function guestStatus() {
@@ -57,21 +76,31 @@ describeInLab('a cluster of release 16ff700', () => {
       '--working-set', '16MiB', '--dirty-rate', '1MB/s');
     firstMigration = demo.workflowId;
     lab = Lab.open(listLabs().find((id) => readLabState(id)?.notes['purpose'] === purpose)!)!;
+    ({ bootId } = await guestStatus());
   });
   afterAll(async () => {
     await novacron(release, 'demo', '--down');
     rmSync(release, { recursive: true, force: true });
   });
 
-  it('keeps its VM through the upgrade, and migrates it between old and new hosts', async () => {
-    const { bootId } = await guestStatus();
-    await upgrade('ledger', 'runners/ledger/main.ts', 'serve');
-    await upgrade('control', 'runners/control/main.ts');
-    await upgrade('host-h1', 'runners/host/main.ts');
-    // The release's own CLI stands for a program written against it.
-    await migrate(release, 'h1');
+  it('finishes a running migration on the old worker, which then exits', async () => {
+    const { workflowId } = await novacron(release, 'migrate', 'demo', '--to', 'h1', '--bandwidth', '100KB');
+    await novacron(release, 'group', 'backup', '--to', join(lab.directories.data, 'backup'));
+    await novacron(installationRoot, 'temporal', 'prepare');
+    await restart('ledger', 'runners/ledger/main.ts', 'serve');
+    await overlapControlWorkers();
+    await restart('temporal', 'infra/temporal/dev-server.ts');
+    await expect.poll(() => readFileSync(lab.logPath('control'), 'utf8'), patiently).toContain('running workflows of this build');
+    await Promise.all([replaceRunner('h1'), novacron(installationRoot, 'migration', 'set', 'demo', '--bandwidth', '1GB')]);
+    expect(await novacron(release, 'migration', 'watch', workflowId)).toMatchObject({ outcome: 'completed' });
+    await expect.poll(() => lab.isRunning('control'), patiently).toBe(false);
+  });
+
+  it('migrates the same guest between old and new hosts, with both CLIs', async () => {
+    await migrate(release, 'h2');
+    await migrate(installationRoot, 'h1');
     await migrate(installationRoot, 'h2');
-    await upgrade('host-h2', 'runners/host/main.ts');
+    await replaceRunner('h2');
     const data = lab.directories.data;
     await novacron(installationRoot, 'repository', 'add', 'offsite', join(data, 'repository'),
       '--key-file', join(data, 'repository.key'));
@@ -79,9 +108,20 @@ describeInLab('a cluster of release 16ff700', () => {
     // The release has started this VMM.
     await expect(protect()).rejects.toMatchObject(
       { stdout: expect.stringMatching(/replication\/unsupported.*migrate it once/) });
-    await migrate(installationRoot, 'h1');
+    await migrate(release, 'h1');
     expect(await protect()).toMatchObject({ point: { consistency: 'crash' } });
     expect(await guestStatus()).toMatchObject({ bootId, selfCheckFailures: 0 });
+  });
+
+  it("runs the release's schedule on the new worker", async () => {
+    const client = await connectLabTemporal(servicesOf(lab)!);
+    onTestFinished(() => client.connection.close());
+    await expect.poll(async () => {
+      const { info } = await client.schedule.getHandle(sweepScheduleId).describe();
+      const { events } = await client.workflow.getHandle(info.recentActions.at(-1)!.action.workflow.workflowId).fetchHistory();
+      return events?.at(-1)?.workflowExecutionCompletedEventAttributes
+        && events.at(-2)?.workflowTaskCompletedEventAttributes?.identity;
+    }, patiently).toBe(`control@${version}`);
   });
 
   it('shows a migration that the release recorded', async () => {
@@ -90,7 +130,6 @@ describeInLab('a cluster of release 16ff700', () => {
   });
 
   it('boots the VM again from its stored spec', async () => {
-    const { bootId } = await guestStatus();
     const spec = join(lab.directories.data, 'h1/vms/demo/spec.json');
     const stored = readFileSync(spec, 'utf8');
     await novacron(installationRoot, 'vm', 'stop', 'demo', '--grace', '0');

@@ -8,6 +8,14 @@ import type { Machine } from '../../lab/machines/machine.ts';
 import { cacheDirectory } from '../../lib/installation.ts';
 import { releasedDeb } from './released-package.ts';
 
+/** The runner of 0.2.0 may write only where a drop-in allows it. */
+export async function allowBackups(tier: FastTier): Promise<void> {
+  for (const machine of tier.machines) {
+    await machine.run(`cd /etc/systemd/system; mkdir novacron-runner.service.d
+      printf '[Service]\\nReadWritePaths=/mnt/backups\\n' >novacron-runner.service.d/backups.conf`);
+  }
+}
+
 /** Forms a cluster of 0.2.0 on bare machines. Returns the path of this build's package on them. */
 export async function formReleasedCluster(tier: FastTier, machines = tier.machines): Promise<string> {
   const cached = join(cacheDirectory, 'bin/temporal');

@@ -14,7 +14,9 @@ import { FastTier } from '../../machines/fast-tier.ts';
 import { readRunInTemporalUi } from '../../machines/temporal-ui.ts';
 import type { ScenarioContext, ScenarioResult } from '../scenario.ts';
 import { readmeCommands } from './manual.ts';
-import { bringFiles, readersMachines, Terminal } from './reader.ts';
+import type { ManualCommand } from './manual.ts';
+import { bringDeb, bringFiles, readersMachines, Terminal } from './reader.ts';
+import type { Guest, Tell } from './reader.ts';
 
 /** As the README names it. */
 const vm = vmName('web');
@@ -70,11 +72,13 @@ async function underLoad(
   }
 }
 
-async function show(tier: FastTier, context: ScenarioContext): Promise<MachinesResult> {
-  const { options, tell } = context;
-  await bringFiles(tier, options.guest, tell);
+/** Types the commands of `readme`, and checks the cluster and the VM that they leave. */
+export async function followReadme(
+  tier: FastTier, readme: readonly ManualCommand[], guest: Guest, tell: Tell,
+): Promise<MachinesResult> {
+  await bringFiles(tier, guest, tell);
   const terminal = new Terminal(tier, tell);
-  const { commands = [], drills = [] } = Object.groupBy(readmeCommands(),
+  const { commands = [], drills = [] } = Object.groupBy(readme,
     ({ text }) => text.startsWith('novacron drill') ? 'drills' : 'commands');
   const migrateAt = commands.findIndex(({ text }) => text.startsWith('novacron migrate'));
   await terminal.type(commands.slice(0, migrateAt));
@@ -82,10 +86,10 @@ async function show(tier: FastTier, context: ScenarioContext): Promise<MachinesR
   const client = await tier.outsideClient();
   const seen = await underLoad(tier, client, () => terminal.type(commands.slice(migrateAt)))
     .finally(() => client.close());
-  const loggedIn = options.guest === 'small' ? null
+  const loggedIn = guest === 'small' ? null
     : (await runCommand([...sshCommand(tier.lab, await tier.guestAddress()), 'hostname']))
       .trim() === vm;
-  const drillPassed = options.guest === 'small' ? null
+  const drillPassed = guest === 'small' ? null
     : /\bpassed\b/i.test(await terminal.type(drills));
   const isHealthy = (await tier.machine(1).attempt('novacron status')).code === 0;
   tell("reading the migration in Temporal's UI, from another computer");
@@ -103,7 +107,10 @@ async function show(tier: FastTier, context: ScenarioContext): Promise<MachinesR
   };
 }
 
-export async function run(context: ScenarioContext): Promise<MachinesResult> {
-  context.tell('booting two Debian 13 machines');
-  return FastTier.during(readersMachines, (tier) => show(tier, context));
+export async function run({ options, tell }: ScenarioContext): Promise<MachinesResult> {
+  tell('booting two Debian 13 machines');
+  return FastTier.during(readersMachines, async (tier) => {
+    await bringDeb(tier, tell);
+    return followReadme(tier, readmeCommands(), options.guest, tell);
+  });
 }

@@ -1,4 +1,4 @@
-/** The commands of the README and the tutorial, as they are written there. */
+/** The commands of the README and the manual, as they are written there. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { CodedError } from '../../../contracts/failures.ts';
@@ -26,6 +26,10 @@ export function readmeCommands(): ManualCommand[] {
     return { text, hosts };
   });
 }
+
+/** To type on each machine in turn. */
+export const upgradeCommands = (): string[] =>
+  blocksOf('docs/operations/upgrade.md', 'sh')[0]!.trim().split('\n');
 
 /** A prompt such as `h2#` says where a command runs, and `shown` is the output below it. */
 export function tutorialCommands(): (ManualCommand & { readonly shown: string })[] {

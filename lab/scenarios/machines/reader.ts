@@ -7,21 +7,28 @@ import { buildCheckoutDeb } from '../../machines/installation.ts';
 import type { ScenarioContext } from '../scenario.ts';
 import type { ManualCommand } from './manual.ts';
 
-type Guest = ScenarioContext['options']['guest'];
-type Tell = ScenarioContext['tell'];
+export type Guest = ScenarioContext['options']['guest'];
+export type Tell = ScenarioContext['tell'];
 
 export const readersMachines: FastTierOptions =
   { machineCount: 2, system: 'bare', shared: ['/mnt/backups'] };
 
-/** Gives root's home the files that the manual expects there. */
-export async function bringFiles(tier: FastTier, guest: Guest, tell: Tell): Promise<void> {
-  tell('building the package from this checkout');
-  const deb = buildCheckoutDeb(tier.media).replace(tier.media, '/media');
-  const image = guest === 'small' ? await tier.placeSmallGuest()
-    : (await placeDebianImage(tier.media, tell)).replace(tier.media, '/media');
+/** Links a .deb in /media into root's home on each machine. */
+export async function offerDeb(tier: FastTier, deb: string): Promise<void> {
   // Nobody is there to answer apt's question.
   const assumeYes = "echo 'APT::Get::Assume-Yes true;' >/etc/apt/apt.conf.d/90yes";
   for (const machine of tier.machines) await machine.run(`ln -s ${deb} .; ${assumeYes}`);
+}
+
+export async function bringDeb(tier: FastTier, tell: Tell): Promise<void> {
+  tell('building the package from this checkout');
+  await offerDeb(tier, buildCheckoutDeb(tier.media).replace(tier.media, '/media'));
+}
+
+/** Gives root's home the image and the SSH key that the manual expects there. */
+export async function bringFiles(tier: FastTier, guest: Guest, tell: Tell): Promise<void> {
+  const image = guest === 'small' ? await tier.placeSmallGuest()
+    : (await placeDebianImage(tier.media, tell)).replace(tier.media, '/media');
   await tier.machine(1).run(`cp ${image} image.qcow2; mkdir -p .ssh; cat >.ssh/id_ed25519.pub`,
     `${await labSshKey(tier.lab)}\n`);
 }

@@ -7,7 +7,7 @@ import type { Machine } from '../../../lab/machines/machine.ts';
 import { version } from '../../../lib/installation.ts';
 import { expectGraphsAndEmail } from '../../support/installed-monitoring.ts';
 import { describeInLab } from '../../support/lab-needs.ts';
-import { formReleasedCluster, printed, serviceReleases } from '../../support/released-machines.ts';
+import { allowBackups, formReleasedCluster, printed, serviceReleases } from '../../support/released-machines.ts';
 import { asUser, expectNoPortForScope, expectNoPortForUid, reached, uidOf } from '../../support/vm-reach.ts';
 
 const patiently = { timeout: 300_000, interval: 2_000 };
@@ -52,11 +52,7 @@ describeInLab('a cluster of release 0.2.0 under systemd', () => {
   beforeAll(async () => {
     tier = await FastTier.raise({ machineCount: 2, system: 'bare', shared: ['/mnt/backups'] });
     [h1, h2] = [tier.machine(1), tier.machine(2)];
-    // The runner of 0.2.0 may write only where a drop-in allows it.
-    for (const machine of tier.machines) {
-      await machine.run(`cd /etc/systemd/system; mkdir novacron-runner.service.d
-        printf '[Service]\\nReadWritePaths=/mnt/backups\\n' >novacron-runner.service.d/backups.conf`);
-    }
+    await allowBackups(tier);
     deb = await formReleasedCluster(tier);
     await h1.run(`novacron vm create web --host h1 --image ${await tier.placeSmallGuest()} --memory 192M`);
     client = await tier.outsideClient();

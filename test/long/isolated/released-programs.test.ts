@@ -4,7 +4,7 @@
  * They serve as long as `git diff deeae5f1 -- native` shows no change to what a migration with local
  * disks sends or stores. After such a change, h2 needs the release's own.
  */
-import { cpSync, rmSync } from 'node:fs';
+import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { meetGuest } from '../../../lab/bench/measure.ts';
@@ -13,19 +13,11 @@ import { guestAddress, raiseTourLab, runCli, type TourLab } from '../../compat/t
 import { releasedRunner } from '../../support/earlier-build.ts';
 import { attempt, succeed, tool } from '../../support/integration-tools.ts';
 import { describeInLab } from '../../support/lab-needs.ts';
+import { buildReleasedSdk } from '../../support/released-sdks.ts';
 import { unpackRelease } from '../../support/released-source.ts';
 
 const commit = 'deeae5f1';
 const generator = 'openapi-python-client';
-
-/** Of the four SDKs, this one checks results at run time and needs no compiler. */
-async function generatePythonSdk(release: string): Promise<void> {
-  const cwd = join(release, 'sdk');
-  await succeed([process.execPath, 'document.ts'], { cwd });
-  await succeed([tool(generator), 'generate', '--path', 'openapi.json', '--meta', 'none', '--output-path', 'novacron'],
-    { cwd, env: { PATH: tool(generator, '') } });
-  cpSync(join(cwd, 'novacron'), join(cwd, 'python/novacron'), { recursive: true, force: false });
-}
 
 describeInLab('the programs of release 0.2.0', () => {
   let release: string;
@@ -86,7 +78,7 @@ describeInLab('the programs of release 0.2.0', () => {
   });
 
   it('read the cluster and migrate through the SDK', async () => {
-    await generatePythonSdk(release);
+    await buildReleasedSdk(release, 'python');
     const reads = await python(join(installationRoot, 'test/compat/sdk-reads.py'));
     expect(reads).toMatchObject({ code: 0, stderr: '' });
     expect(JSON.parse(reads.stdout)).toMatchObject({
