@@ -11,6 +11,6 @@ describeWith('an installation from a git URL', [...missingForMachines(), ...miss
     const changed = run('git', ['status', '--porcelain', '--', ':!docs', ':!*.md']);
     if (changed !== '') throw new Error(`npm clones only what is committed, so commit these first:\n${changed}`);
     const [root = '', commit] = run('git', ['rev-parse', '--show-toplevel', 'HEAD']).split('\n');
-    await expectReadmeToWork(await installGlobally('--allow-git=root', `git+${pathToFileURL(root).href}#${commit}`));
+    await expectReadmeToWork(await installGlobally('--allow-git=all', `git+${pathToFileURL(root).href}#${commit}`));
   }, npmMsMax + testMsMax);
 });

@@ -119,8 +119,8 @@ describeInLab('a cluster of release 16ff700', () => {
     await expect.poll(async () => {
       const { info } = await client.schedule.getHandle(sweepScheduleId).describe();
       const { events } = await client.workflow.getHandle(info.recentActions.at(-1)!.action.workflow.workflowId).fetchHistory();
-      return events?.at(-1)?.workflowExecutionCompletedEventAttributes
-        && events.at(-2)?.workflowTaskCompletedEventAttributes?.identity;
+      return events?.some((event) => event.activityTaskCompletedEventAttributes)
+        && events.flatMap((event) => event.workflowTaskCompletedEventAttributes?.identity ?? []).at(-1);
     }, patiently).toBe(`control@${version}`);
   });
 
