@@ -40,7 +40,11 @@ export interface RecoveryCell {
 export const nameOfRecoveryCell = ({ loss, phase, victim, fault }: RecoveryCell): string =>
   `${victim} ${fault} at ${phase} after ${loss}`;
 
-function isPossible({ loss, phase, victim }: RecoveryCell): boolean {
+function isPossible({ loss, phase, victim, fault }: RecoveryCell): boolean {
+  if (victim === 'control-worker' && fault === 'cut-repository') {
+    // The worker needs the repository only up to the seal.
+    return recoveryPhases.indexOf(phase) <= recoveryPhases.indexOf('seal');
+  }
   if (phase === 'lease' && loss !== 'cut-off') return false;
   if (victim === 'old-host') return loss !== 'handover';
   return !['vmm', 'guard', 'disk-server'].includes(victim) || phase === 'start' || phase === 'boot';

@@ -81,7 +81,7 @@ async function runCampaign(flags: Flags): Promise<void> {
     `${nameOfRecoveryCell(one)}: ${'error' in one ? one.error : one.violations.join(', ')}`);
   print({ kind: 'summary', commit, seed, runs: hits.length, outcomes: endsOf(hits), failures },
     `${hits.length} runs with a fault: ${endsOf(hits) || 'none'}; ${failures.length} went wrong`);
-  if (failures.length > 0) process.exitCode = 1;
+  if (failures.length > 0 || hits.length === 0) process.exitCode = 1;
 }
 
 export function addRecoveryCommand(program: Command): void {

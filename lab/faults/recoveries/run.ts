@@ -9,7 +9,7 @@ import { pollUntil } from '../../../lib/poll.ts';
 import { readCopy } from '../../../runners/host/recovery/copy-record.ts';
 import { restoreRecordPath } from '../../../runners/hypervisor/disk/restore-record.ts';
 import type { OutsideClient } from '../../client/outside-client.ts';
-import { repository } from '../../scenarios/dr/recovery-sites.ts';
+import { repository, type Reply } from '../../scenarios/dr/recovery-sites.ts';
 import { Beacons } from '../beacons.ts';
 import { greet } from '../guests.ts';
 import { withoutFolders } from '../results.ts';
@@ -41,6 +41,11 @@ export interface RecoveryRecord extends RecoveryVerdict, Copies {
 }
 
 const hasVmm = ({ paths }: Side): boolean => vmmsBelow(paths.directory).length > 0;
+
+/** Stands in for the result of a CLI that has ended without one. */
+const crashReply = (error: unknown): Reply<{ vms?: RecoveryRow[] }> => ({
+  ok: false, exitCode: exitCodes.internal, failure: { code: 'internal', detail: String(error) },
+});
 
 export class RecoveryRun {
   readonly #stage: RecoveryStage;
@@ -122,8 +127,9 @@ export class RecoveryRun {
     const { loss, fencing } = this.#plan;
     const consent = loss === 'handover' ? []
       : ['--yes', ...fencing === 'manual' ? ['--fence', 'its power is off'] : []];
-    const reply = await within(to.site.attempt<{ vms?: RecoveryRow[] }>(
-      'recover', planFile, '--request', request, ...consent), commandMsMax);
+    const command = to.site.attempt<{ vms?: RecoveryRow[] }>(
+      'recover', planFile, '--request', request, ...consent);
+    const reply = await within(command.catch(crashReply), commandMsMax);
     if (reply === null) return null;
     const { exitCode, failure, vms: [row] = [] } = reply;
     return {
