@@ -74,7 +74,6 @@ describeInLab('a cluster of release 0.2.0, upgraded as the manual says', () => {
       tokens[role] = (await h1.run(`novacron token create old-${role} --role ${role}`)).trim();
     }
     await h1.run('novacron token revoke old-admin');
-    await expect.poll(() => h1.run('novacron rollout show waiting'), patiently).toMatch(/approv/);
   }, 2 * slowMsMax);
   afterAll(async () => {
     await client?.close();
@@ -82,7 +81,8 @@ describeInLab('a cluster of release 0.2.0, upgraded as the manual says', () => {
     rmSync(release, { recursive: true, force: true });
   });
 
-  it('has points of different content', async () => {
+  it('has a waiting rollout, and points of different content', async () => {
+    await expect.poll(() => h1.run('novacron rollout show waiting'), patiently).toMatch(/approv/);
     oldPoints = await pointsAsReadBy('0.2.0');
     expect(new Set(Object.values(oldPoints)).size).toBeGreaterThanOrEqual(3);
   });
