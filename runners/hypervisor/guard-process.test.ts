@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { vmName } from '../../contracts/identity.ts';
-import { isVmmDead, processStartTime, signalInLog } from './guard-process.ts';
+import { isVmmDead, processStartTime, signalInLog, startFailure } from './guard-process.ts';
 import { vmPaths } from './vm-directory.ts';
 
 const start = (incarnation: string): string => `novacron: a VMM is started (${incarnation})\n`;
@@ -20,6 +20,18 @@ test.each<[string, string, number | null]>([
   ['nothing', '', null],
 ])('the signal of %s', (_what, log, signal) => {
   expect(signalInLog(log)).toBe(signal);
+});
+
+test.each([
+  ['', { signal: 9 }, 'the VMM ended (signal 9): it logged nothing'],
+  ['qemu: no such file\n', { code: 1 }, 'the VMM ended: qemu: no such file'],
+])('a failed start quotes no earlier VMM: %j', async (own, exit, detail) => {
+  const folder = mkdtempSync(join(tmpdir(), 'guard-'));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  const paths = { ...vmPaths(folder, vmName('web')), vmmLog: join(folder, 'log'), exitFile: join(folder, 'exit') };
+  writeFileSync(paths.vmmLog, start('a') + told + start('b') + own);
+  writeFileSync(paths.exitFile, JSON.stringify({ version: 1, ...exit }));
+  expect(await startFailure(paths, 'the VMM ended')).toMatchObject({ detail });
 });
 
 test('a killed VMM that nobody reaps is dead all the same', async () => {

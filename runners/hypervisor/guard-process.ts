@@ -214,10 +214,13 @@ async function awaitGuardFile(
   throw await startFailure(options.paths, why ?? `no guard.json in ${launchTimeoutMs} ms`);
 }
 
-/** A vm/start-failed that carries the last lines of the VMM's log. */
+/** A vm/start-failed with this VMM's signal and last lines. The log also has earlier VMMs'. */
 export async function startFailure(paths: VmPaths, why: string): Promise<CodedError> {
-  const log = await readFile(paths.vmmLog, 'utf8').catch(() => '');
-  return new CodedError('vm/start-failed', `${why}: ${log.slice(-logTailBytes).trim()}`);
+  const log = await readTail(paths.vmmLog, logTailBytes).catch(() => '');
+  const own = log.split(new RegExp(`${launchMark}.*`)).at(-1)?.trim();
+  const signal = (await readExit(paths).catch(() => null))?.signal;
+  return new CodedError('vm/start-failed',
+    `${why}${signal ? ` (signal ${signal})` : ''}: ${own || 'it logged nothing'}`);
 }
 
 /**
