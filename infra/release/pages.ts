@@ -1,5 +1,6 @@
 /** What the manual takes from the release record. Pure. */
 import { z } from 'zod';
+import { rowOf, type LineCount } from './coverage/lcov.ts';
 import { currentResult, isProven, stateOf, stepStates, type ReleaseRecord } from './record.ts';
 import { stepOfTest } from './steps.ts';
 
@@ -46,6 +47,13 @@ export const groupRows = (record: ReleaseRecord): string[][] =>
 const skipRows = (record: ReleaseRecord): string[][] =>
   record.steps.flatMap((step) => testsOf(record, step).skips.map((reason) => [step, reason]));
 
+const coverageRows = (record: ReleaseRecord): string[][] =>
+  Object.entries({ typescript: 'TypeScript', rust: 'Rust' }).flatMap(([language, path]) => {
+    const result = currentResult(record, `coverage/${language}`);
+    return result?.outcome === 'passed'
+      ? [rowOf({ ...result.summaries.at(-1)?.['total'] as LineCount, path })] : [];
+  });
+
 export function verdictOf(record: ReleaseRecord): string {
   const except = skipRows(record).length > 0 ? ', except for what its record lists as skipped' : '';
   return `The source ${record.source} is ${isProven(record) ? `proven${except}` : 'not proven'}.`;
@@ -68,6 +76,9 @@ function recordPage(record: ReleaseRecord | null): string {
     `${verdictOf(record)} The table counts the steps of ${method}, which ran on ${
       [...machines].join(', and on ')}. [The record](release.json) has the commands and figures.`,
     table(groupHeadings, groupRows(record)),
+    '## Coverage figures',
+    table(['language', 'lines', 'covered'], coverageRows(record)),
+    'See [what is counted](../testing/coverage.md#what-is-counted).',
     '## Failures',
     table(['step', 'commit', 'problem', 'cause'], record.failures.map(
       ({ step, commit, problem, cause }) => [step, commit, problem, cause ?? 'Not known.'])),

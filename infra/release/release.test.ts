@@ -32,6 +32,7 @@ beforeEach(() => {
       violate) echo '{"violations":["2 copies ran at once"]}'; touch build/seen; exec sleep 600;;
       edit) touch new.ts;;
       silent) exit;;
+      coverage/*) echo '{"total":{"lineCount":8,"coveredCount":7}}'; exit;;
     esac
     echo '{"passedFiles":["lib/a.test.ts","test/e2e/b.test.ts"],"skips":[]}'`);
   execFileSync('sh', ['-c', 'git init -q && git add . && git -c user.name=t -c user.email=t@example.net -c commit.gpgsign=false commit -qm t'], { cwd: root });
@@ -111,6 +112,11 @@ it('counts a command only once its whole group has passed', async () => {
   const record = await run(['sim/a', 'faults/a', 'faults/b'].map(step), { only: ['sim', 'faults/a'] });
   const tests = ['npm run sim', 'npm run faults', 'npm run absent', 'native/a.rs'];
   expect(tests.filter((test) => withStatuses(`| f | Unproven | \`${test}\` |`, record).includes('Works'))).toEqual(['npm run sim']);
+});
+
+it('states the coverage on its page', async () => {
+  await run([step('coverage/rust')]);
+  expect(read('docs/measurements/release.md')).toContain('| Rust | 8 | 87.5 % |');
 });
 
 it('runs every test that a feature names', () => {

@@ -33,6 +33,9 @@ export const sumOf = (path: string, files: readonly LineCount[]): LineCount => (
   coveredCount: files.reduce((sum, { coveredCount }) => sum + coveredCount, 0),
 });
 
+export const rowOf = ({ path, lineCount, coveredCount }: LineCount): string[] =>
+  [path, String(lineCount), `${(100 * coveredCount / lineCount).toFixed(1)} %`];
+
 /** Each crate and each runner has a row of its own. */
 const folderOf = ({ path }: LineCount): string =>
   /^(?:native|runners)\/[^/]+(?=\/)|^[^/]*/.exec(path)![0];

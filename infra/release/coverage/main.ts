@@ -7,7 +7,7 @@ import { CodedError } from '../../../contracts/failures.ts';
 import { runCommandLine } from '../../../lab/command-line.ts';
 import { cacheDirectory, installationRoot as root } from '../../../lib/installation.ts';
 import { tableRow } from '../../../lib/table.ts';
-import { filesOf, foldersOf, sumOf, testLinesOf, type LineCount } from './lcov.ts';
+import { filesOf, foldersOf, rowOf, sumOf, testLinesOf, type LineCount } from './lcov.ts';
 
 const program = new Command('coverage')
   .description('Runs the tests of one language, and counts the lines that they reach.')
@@ -19,8 +19,7 @@ const labCrates = ['fuzz', 'lab-clock', 'wan', 'witness'];
 function print(language: string, files: readonly LineCount[], havePassed: boolean): void {
   const [folders, total] = [foldersOf(files), sumOf('total', files)];
   const unreached = files.filter((one) => one.coveredCount === 0).map(({ path }) => path);
-  const rows = [...folders, total].map(({ path, lineCount, coveredCount }) =>
-    [path, String(lineCount), `${(100 * coveredCount / lineCount).toFixed(1)} %`]);
+  const rows = [...folders, total].map(rowOf);
   process.stdout.write(`${program.opts()['json']
     ? JSON.stringify({ kind: 'summary', language, havePassed, total, folders, unreached })
     : [
