@@ -94,7 +94,15 @@ export function tryInput<S extends z.ZodType>(
   schema: S, value: unknown, fieldName?: FieldName,
 ): { readonly data: z.infer<S> } | { readonly problems: readonly Problem[] } {
   if (isTooDeep(value)) return { problems: [{ path: [], text: () => tooDeep }] };
-  const parsed = schema.safeParse(value, { error: defaultExpectation });
+  let parsed: z.ZodSafeParseResult<z.infer<S>>;
+  try {
+    parsed = schema.safeParse(value, { error: defaultExpectation });
+  } catch (error) {
+    // zod compares the `length` even of a value of the wrong type, and that may be any group.
+    if (!String(error).includes('Cannot convert object to primitive')) throw error;
+    const text = (): string => 'found a group with the key "length", expected text or a list';
+    return { problems: [{ path: [], text }] };
+  }
   return parsed.success ? { data: parsed.data }
     : { problems: parsed.error.issues.flatMap((issue) => problemsOf(issue, value, fieldName)) };
 }

@@ -14,6 +14,7 @@ const run = (piece: string): string => piece.repeat(500_000);
 
 it.each([
   ['offline-link', ['\0', '{', '{}']],
+  ['spec-file', ['{"name":"a","memory":"1G","disks":{"length":{}}}']],
   ['options', [`time ${run('T')}`, `windows ${run('-')}`, `repository a://${run('/')}a`]],
   ['proxmox', [`${run('\n')}a`, `cores: 1${run(' ')}a`, `cores:${run(' ')}a\u2028a`]],
   ['ovf', [`<Envelope><Section type="${run('a')}"/></Envelope>`, `<a></${run('b')}>`]],
