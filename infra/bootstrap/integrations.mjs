@@ -188,6 +188,7 @@ export const integrationTestSteps = (filters) => [...new Set([
   [['editor'], [...parts.vscode.steps,
     toolStep('code-server', ['code-server=4.114.0'], fromCondaForge)]],
   [['released-programs'], parts.python.steps],
+  [['machines-upgrade-manual'], [...stepsOfParts([]), examplesStep]],
   [['sbom'], [cratesStep, toolStep('syft', ['syft=1.44.0'], fromCondaForge),
     toolStep('jsonschema', ['cyclonedx-python-lib[json-validation]==11.*'], fromPypi)]],
 ].flatMap(([tests, steps]) => (selectsIsolatedTest(filters, tests) ? steps : [])))];

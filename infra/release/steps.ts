@@ -15,6 +15,7 @@ export interface Step {
 
 const migrationCountMin = 500;
 const runsPerVictim = Math.ceil(migrationCountMin / victims.length);
+const languages = ['typescript', 'rust'];
 const kept = '--seed SEED --out OUT/results.jsonl --logs OUT/violations';
 
 /** Asks for more runs than it needs, because some never reach the phase of their fault. */
@@ -26,6 +27,11 @@ const campaign = (name: string, countMin: number, options: string): Step => ({
       fault !== '-' && outcome !== 'not-reached' && took !== false).length;
     return count >= countMin ? null : `only ${count} of ${countMin} runs had their fault`;
   },
+});
+
+const soak = (load: string): Step => ({
+  name: `soak/${load}`, command: `soak --load ${load} --minutes 120 ${kept}`,
+  shortfall: (lines) => (lines.at(-1)?.['verdict'] === 'passed' ? null : 'growth was not judged'),
 });
 
 const migrations = 'migrate --runs 9 --engines direct,qemu-multifd,libvirt-tls';
@@ -61,20 +67,21 @@ function testSteps(root: string): Step[] {
 export const releaseSteps = (root: string): Step[] => [
   { name: 'gate', command: 'ready' },
   ...testSteps(root),
-  ...['typescript', 'rust'].map((one) => ({ name: `coverage/${one}`, command: `coverage ${one}` })),
+  ...languages.map((one) => ({ name: `coverage/${one}`, command: `coverage ${one}` })),
   ...Object.entries({ pbft: 200, raft: 50, ledger: 100, gossip: 3 }).map(([engine, seeds]) =>
     ({ name: `sim/${engine}`, command: `sim --engine ${engine} --seeds ${seeds} --seed SEED` })),
   { name: 'sim/attacks', command: 'attack --calm-minutes 30 --seed SEED' },
   { name: 'sim/histories', command: 'histories --runs 20 --seed SEED --show OUT' },
-  { name: 'fuzz', command: 'fuzz --minutes 30 --seed SEED --out OUT/results.jsonl' },
+  ...languages.map((one) => ({
+    name: `fuzz/${one}`,
+    command: `fuzz --language ${one} --minutes 30 --seed SEED --out OUT/results.jsonl`,
+  })),
   ...victims.map((victim) => campaign(victim, runsPerVictim, `--victim ${victim}`)),
   campaign('ledger-group', runsPerVictim, '--victim ledger --ledger-members 3'),
   { name: 'faults/link', command: `faults link --total 100 ${kept}` },
   campaign('sites', 25, 'sites'),
-  {
-    name: 'soak', command: `soak --minutes 120 ${kept}`,
-    shortfall: (lines) => (lines.at(-1)?.['verdict'] === 'passed' ? null : 'growth was not judged'),
-  },
+  ...[1, 2, 3, 4, 5].map((part) => campaign(`recovery-${part}`, 20, 'recovery')),
+  soak('migrations'), soak('mixed'),
   ...Object.entries(benchmarks).map(([name, words]) =>
     ({ name: `bench/${name}`, command: `bench ${words}` })),
   { name: 'package', command: 'package' },
