@@ -27,6 +27,8 @@ const usualLimits: FileLimits = { bytesMax: 256 * 1024 };
 /** Each of the 1,000 VMs of a recovery plan may use several anchors. */
 const fileAliasCountMax = 10_000;
 const expandedBytesMax = 4 * mib;
+/** The library searches all anchors and aliases for each use of an alias, also inside a merge. */
+const aliasSearchMax = 3e8;
 
 /** Formats of other tools that users pass by mistake. The first match wins. */
 const foreignFormats: readonly (readonly [RegExp, string])[] = [
@@ -205,13 +207,14 @@ export const tooLargeExpanded = (bytesMax: number, offset: number): SyntaxProble
  * count misses a bomb of empty lists. Throws a SyntaxProblem.
  */
 export function expandedBytes(root: ParsedNode | null, aliasCountMax = fileAliasCountMax): number {
-  const anchors = new Map<string, number>();
-  let aliasCount = 0;
+  const anchors = new Map<string, { readonly bytes: number; readonly innerUseCount: number }>();
+  let [aliasCount, anchorCount, useCount] = [0, 0, 0];
   const measure = (node: unknown): number => {
     if (isPair(node)) return measure(node.key) + measure(node.value);
     if (!isNode(node)) return 0;
     if (isAlias(node)) {
-      const bytes = anchors.get(node.source);
+      const { bytes, innerUseCount = 0 } = anchors.get(node.source) ?? {};
+      useCount += 1 + innerUseCount;
       if (bytes !== undefined && (aliasCount += 1) <= aliasCountMax) return bytes;
       throw new SyntaxProblem(bytes === undefined
         ? 'the alias has no complete anchor above it; anchors end at ---, so write documents that '
@@ -219,15 +222,21 @@ export function expandedBytes(root: ParsedNode | null, aliasCountMax = fileAlias
         : `more than ${aliasCountMax} aliases; split the file`, node.range?.[0] ?? 0);
     }
     if (node.anchor) anchors.delete(node.anchor);
+    const useCountBefore = useCount;
     const bytes = isCollection(node)
       ? node.items.reduce<number>((sum, item) => sum + measure(item), 1)
       : String(node.value).length + 1;
-    if (node.anchor) anchors.set(node.anchor, bytes);
+    if (!node.anchor) return bytes;
+    anchorCount += 1;
+    anchors.set(node.anchor, { bytes, innerUseCount: useCount - useCountBefore });
     return bytes;
   };
-  const total = measure(root);
-  if (total <= expandedBytesMax) return total;
-  throw tooLargeExpanded(expandedBytesMax, root?.range[0] ?? 0);
+  const [total, start] = [measure(root), root?.range[0] ?? 0];
+  if (total > expandedBytesMax) throw tooLargeExpanded(expandedBytesMax, start);
+  const useCountMax = Math.floor(aliasSearchMax / (aliasCount + anchorCount));
+  if (useCount <= useCountMax) return total;
+  throw new SyntaxProblem(
+    `its aliases are used more than ${useCountMax} times through each other; nest fewer`, start);
 }
 
 function parseYaml(text: string): unknown {

@@ -72,7 +72,7 @@ export const beyondLimits: Readonly<Record<string, readonly [RegExp, Try]>> = {
   'XML of many bare attributes': [/input\/invalid.*not well-formed/, give('ovf', () => `<a ${lines(1e6, (at) => `a${at}`)}/>`)],
   'deep XML': [/input\/invalid.*100 deep/, give('ovf', () => '<a>'.repeat(90_000) + '</a>'.repeat(90_000))],
   'XML of many namespaces': [/input\/invalid.*5000 namespace/, give('ovf', () => '<a xmlns:b="c">'.repeat(45_000) + '</a>'.repeat(45_000))],
-  'XML with an entity bomb': [/input\/invalid.*entity/, give('ovf', () =>
+  'XML with an entity bomb': [/input\/invalid.*DOCTYPE or entity/, give('ovf', () =>
     `<!DOCTYPE a [<!ENTITY e0 "x">${lines(30, (at) => `<!ENTITY e${at + 1} "${`&e${at};`.repeat(9)}">`)}]><a>&e30;</a>`)],
   'an OVA with a huge descriptor': [/input\/invalid.*8 MiB/, give('ova', () => tarOf([[{ name: 'a.ovf' }, ' '.repeat(9 * mib)]]))],
   'an OVA of many members': [/input\/invalid.*1000 members/, give('ova', () =>

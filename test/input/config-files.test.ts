@@ -112,6 +112,7 @@ describe('the reader', () => {
     ['an unknown tag', 'a: !secret x', /line 1: not YAML/], ['an alias bomb', bomb, /alias/],
     ['a cycle', 'a: &a [*a]', /no complete anchor/], ['deep nesting', '{"a":'.repeat(50_000), /more than 100 levels/],
     ['a bomb of empty lists', bomb.replaceAll('x', '[]'), /aliases are expanded: more than 4 MiB/],
+    ['a bomb of merges', `a: &a {}\nb: &b {<<: [${'*a,'.repeat(9_600)}]}\nc: {<<: [${'*b,'.repeat(400)}]}`, /through each other/],
     ['a missing comma', '{"a": 1\n"b": 2}', /line 2: not JSON: comma expected/],
     ['a no-break space', 'a:\u00a01\nb: 2', /line 1: .*no-break space/],
     ['a Markdown fence', '```yaml\na: 1\n```', /line 1: .*Markdown fence/],

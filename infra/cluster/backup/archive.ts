@@ -136,7 +136,7 @@ export async function readBackupFile(
     try {
       yield* decrypt(path, key);
     } catch (error) {
-      if (error instanceof CodedError) refusal = error;
+      if (error instanceof CodedError || 'syscall' in (error as Error)) refusal = error;
       throw error;
     }
   };

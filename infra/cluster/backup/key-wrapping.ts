@@ -59,7 +59,10 @@ async function askVault(
       ...caPath !== undefined && { ca: readInputText(caPath) },
     }, resolve).on('error', reject).end(JSON.stringify({ [given]: text }));
   });
-  const answer = vaultAnswer.safeParse(await readJsonAnswer(response).catch(() => null)).data;
+  const body = await readJsonAnswer(response).catch((error: unknown) =>
+    // A parser's message would quote the answer, which may hold the key.
+    ({ errors: error instanceof CodedError ? [error.detail] : [] }));
+  const answer = vaultAnswer.safeParse(body).data;
   const result = answer?.data?.[wanted];
   if (response.statusCode === 200 && result !== undefined) return result;
   throw new Error(`status ${response.statusCode} ${

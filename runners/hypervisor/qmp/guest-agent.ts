@@ -78,7 +78,8 @@ function exchange(
   socket.on('data', (chunk) => {
     bytesLeft -= chunk.length;
     if (bytesLeft < 0 || !reader.push(chunk) || linesLeft < 0) {
-      fail(`the reply is too long: more than ${bytesMax} bytes or ${lineCountMax} lines`);
+      const limit = linesLeft < 0 ? `${lineCountMax} lines` : `${bytesMax} bytes`;
+      fail(`the reply is too long: more than ${limit}`);
     }
   });
   socket.on('error', (error) => fail(error.message));
