@@ -80,7 +80,7 @@ export const releaseSteps = (root: string): Step[] => [
   campaign('ledger-group', runsPerVictim, '--victim ledger --ledger-members 3'),
   { name: 'faults/link', command: `faults link --total 100 ${kept}` },
   campaign('sites', 25, 'sites'),
-  ...[1, 2, 3, 4, 5].map((part) => campaign(`recovery-${part}`, 20, 'recovery')),
+  ...Array.from({ length: 10 }, (_, at) => campaign(`recovery-${at + 1}`, 10, 'recovery')),
   soak('migrations'), soak('mixed'),
   ...Object.entries(benchmarks).map(([name, words]) =>
     ({ name: `bench/${name}`, command: `bench ${words}` })),

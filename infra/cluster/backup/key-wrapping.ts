@@ -61,7 +61,7 @@ async function askVault(
   });
   const body = await readJsonAnswer(response).catch((error: unknown) =>
     // A parser's message would quote the answer, which may hold the key.
-    ({ errors: error instanceof CodedError ? [error.detail] : [] }));
+    ({ errors: error instanceof SyntaxError ? [] : [String(error)] }));
   const answer = vaultAnswer.safeParse(body).data;
   const result = answer?.data?.[wanted];
   if (response.statusCode === 200 && result !== undefined) return result;
