@@ -319,9 +319,10 @@ export const stepsFor = ({ purpose, args = [] }) => {
     return [...stepsFor({ purpose: 'test' }), ...args.includes('rust') ? [rustCoverageStep()] : []];
   }
   const names = isCheckout ? stepsOfPart[purpose]?.(args) : installedSteps;
-  // These demos and benchmarks build a package, which the others need not wait for.
+  // These runs need a package or its Temporal server, which the others need not wait for.
   const onMachines = {
     demo: /^(--scenario=)?(machines|control-loss|libvirt)$/, bench: /^(--kvm|libvirt-backup)$/,
+    soak: /^(--load=)?mixed$/,
   }[purpose];
   const needsMachines = isCheckout && args.some((arg) => onMachines?.test(arg));
   const steps = allSteps(needsMachines ? 'machines' : purpose)
