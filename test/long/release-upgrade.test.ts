@@ -1,7 +1,7 @@
 /**
  * A cluster made by release 16ff700 is upgraded by the manual's steps for machines that were set up
  * by hand, under a running VM and a migration. That release had no package, repositories, tokens or
- * SDKs, and only its own schedule. Its TypeScript runs on this build's native programs.
+ * SDKs, and only its own schedule.
  */
 import { execFile } from 'node:child_process';
 import { readFileSync, rmSync } from 'node:fs';
@@ -16,6 +16,7 @@ import { listLabs, readLabState } from '../../lab/state.ts';
 import { installationRoot, scriptPath, version } from '../../lib/installation.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { until } from '../support/move-stage.ts';
+import { releasedNative } from '../support/released-native.ts';
 import { unpackRelease } from '../support/released-source.ts';
 
 const run = promisify(execFile);
@@ -71,13 +72,13 @@ describeInLab('a cluster of release 16ff700', () => {
   }
 
   beforeAll(async () => {
-    release = unpackRelease('16ff700');
+    release = unpackRelease('16ff700', await releasedNative('16ff700'));
     const demo = await novacron(release, 'demo', '--memory', '256MiB', '--disk', '32MiB',
       '--working-set', '16MiB', '--dirty-rate', '1MB/s');
     firstMigration = demo.workflowId;
     lab = Lab.open(listLabs().find((id) => readLabState(id)?.notes['purpose'] === purpose)!)!;
     ({ bootId } = await guestStatus());
-  });
+  }, 2_400_000);
   afterAll(async () => {
     await novacron(release, 'demo', '--down');
     rmSync(release, { recursive: true, force: true });

@@ -1,27 +1,27 @@
-/** The .deb of release 0.2.0, built by its own code from git, with this build's native programs. */
+/** The .deb of release 0.2.0, built by its own code from git. */
 import { join } from 'node:path';
 import { runCommand } from '../../lab/command.ts';
 import { buildMsMax, cachedFolder } from '../../lab/machines/cached-folder.ts';
 import { installationRoot } from '../../lib/installation.ts';
+import { releasedNative } from './released-native.ts';
 
 const commit = 'deeae5f1';
 
 const script = `
-  mkdir -p "$0/source/build" "$0/native"
+  mkdir -p "$0/source/build"
   git archive ${commit} | tar -x -C "$0/source"
   ln -s "$PWD/node_modules" "$0/source"
-  ln -s "$PWD"/native/target/release/*novacron* "$0/native"
-  ln -s "$PWD"/native/generated/*.node "$0/native/libnovacron_node.so"
   cd "$0/source"
   sed -i "s/'-Zzstd'/'-Znone'/" infra/package/deb.ts
   node_modules/.bin/node web/build.mjs
   node_modules/.bin/node --input-type=module --eval "
     await (await import('./runners/control/workflow-bundle.ts')).workflowBundle();
-    (await import('./infra/package/tree.ts')).stageTree({ tree: '$0/tree', nativeDirectory: '$0/native' });
+    (await import('./infra/package/tree.ts')).stageTree({ tree: '$0/tree', nativeDirectory: '$1/target/release' });
     (await import('./infra/package/deb.ts')).buildDeb({ tree: '$0/tree', output: '$0' });"
-  rm -r "$0/source" "$0/native" "$0/tree"`;
+  rm -r "$0/source" "$0/tree"`;
 
 export const releasedDeb = async (): Promise<string> => join(
   await cachedFolder('released', [script], async (folder) => {
-    await runCommand(['env', '-C', installationRoot, 'sh', '-ec', script, folder], { timeoutMs: buildMsMax });
+    await runCommand(['env', '-C', installationRoot, 'sh', '-ec', script, folder, await releasedNative(commit)],
+      { timeoutMs: buildMsMax });
   }), 'novacron_0.2.0_amd64.deb');

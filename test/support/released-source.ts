@@ -1,12 +1,12 @@
-/** A release's TypeScript from git, on this checkout's packages, caches and native programs. */
+/** A release's TypeScript from git, on this checkout's packages and caches. */
 import { execFileSync } from 'node:child_process';
 import { chmodSync, mkdirSync, mkdtempSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { cacheDirectory, installationRoot } from '../../lib/installation.ts';
 
-/** Returns a temporary folder, which the caller removes. */
-export function unpackRelease(commit: string): string {
+/** Returns a temporary folder, which the caller removes. `releasedNative` gives its own `native`. */
+export function unpackRelease(commit: string, native = join(installationRoot, 'native')): string {
   const root = mkdtempSync(join(tmpdir(), 'novacron-release-'));
   execFileSync('sh', ['-c', 'git archive "$1" -- . ":!native" | tar -x -C "$0"', root, commit],
     { cwd: installationRoot });
@@ -14,8 +14,7 @@ export function unpackRelease(commit: string): string {
   chmodSync(root, 0o755);
   mkdirSync(join(root, 'build'));
   symlinkSync(cacheDirectory, join(root, '.cache'));
-  for (const name of ['node_modules', 'native']) {
-    symlinkSync(join(installationRoot, name), join(root, name));
-  }
+  symlinkSync(join(installationRoot, 'node_modules'), join(root, 'node_modules'));
+  symlinkSync(native, join(root, 'native'));
   return root;
 }

@@ -1,8 +1,6 @@
 /**
  * The CLI, client, Python SDK and host runner of release 0.2.0 work against this control plane. The
- * release's runner is h2. Its TypeScript comes from git and runs on this build's native programs.
- * They serve as long as `git diff deeae5f1 -- native` shows no change to what a migration with local
- * disks sends or stores. After such a change, h2 needs the release's own.
+ * release's runner is h2.
  */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -13,6 +11,7 @@ import { guestAddress, raiseTourLab, runCli, type TourLab } from '../../compat/t
 import { releasedRunner } from '../../support/earlier-build.ts';
 import { attempt, succeed, tool } from '../../support/integration-tools.ts';
 import { describeInLab } from '../../support/lab-needs.ts';
+import { releasedNative } from '../../support/released-native.ts';
 import { buildReleasedSdk } from '../../support/released-sdks.ts';
 import { unpackRelease } from '../../support/released-source.ts';
 
@@ -46,12 +45,12 @@ describeInLab('the programs of release 0.2.0', () => {
   });
 
   beforeAll(async () => {
-    release = unpackRelease(commit);
+    release = unpackRelease(commit, await releasedNative(commit));
     stage = await raiseTourLab(installationRoot);
     const runner = stage.lab.started('host-h2');
     await runner.stop();
     await stage.lab.start(await releasedRunner(runner.spec, release));
-  });
+  }, 2_400_000);
   beforeAll(async () => {
     await novacron(release, 'vm create --spec db.json --host h2');
     bootId = (await guestStatus()).bootId;
