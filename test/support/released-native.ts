@@ -9,6 +9,7 @@ import { installationRoot } from '../../lib/installation.ts';
  * Cargo would take our own crates in that copy for up to date too.
  */
 const script = `
+  unset CARGO_BUILD_BUILD_DIR
   built=target/x86_64-unknown-linux-gnu
   git archive "$1" native | tar -x --touch -C "$0"
   mkdir "$0/native/target"
