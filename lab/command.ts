@@ -48,3 +48,7 @@ export async function runCommand(
     child.stdin.end(options.input ?? '');
   });
 }
+
+/** Put before a command, these words run it in a network namespace with no route out. */
+export const loopbackOnly: readonly string[] =
+  ['unshare', '--net', 'sh', '-c', 'ip link set lo up && exec "$@"', '-'];

@@ -68,6 +68,12 @@ export function progressTo(stream: NodeJS.WriteStream): (text: string) => void {
   return (text) => void stream.write(`\r\u001b[K… ${text.slice(0, (stream.columns ?? 80) - 3)}`);
 }
 
+/** Prints a result as JSON or as text, in place of the line of progress. */
+export function printResult({ json }: { json: boolean }, line: object, text: string): void {
+  if (process.stderr.isTTY) process.stderr.write('\r\u001b[K');
+  process.stdout.write(`${json ? JSON.stringify(line) : text}\n`);
+}
+
 /** Aborts on the first signal, clears up, and ends the process. */
 export function onInterrupt(interrupt: AbortController, clearUp: () => Promise<unknown>): void {
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {

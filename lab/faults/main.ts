@@ -23,7 +23,7 @@ import {
 import type { ResultLine, Summary } from './results.ts';
 import { addSitesCommand } from './sites/command.ts';
 import {
-  commitOf, commitsSince, listCells, onInterrupt, progressTo, secondsText, seedOf,
+  commitOf, commitsSince, listCells, onInterrupt, printResult, progressTo, secondsText, seedOf,
 } from './campaign-run.ts';
 
 interface Flags {
@@ -125,8 +125,7 @@ async function sit(flags: Flags): Promise<void> {
       const line = lineOf(record, { commit, seed });
       lines.push(line);
       results.add(line);
-      if (process.stderr.isTTY) process.stderr.write('\r\u001b[K');
-      process.stdout.write(`${json ? JSON.stringify(line) : textOf(line)}\n`);
+      printResult({ json }, line, textOf(line));
     },
   });
   const summary = summarise(lines, { commit, seed, chosen });

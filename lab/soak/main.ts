@@ -9,7 +9,7 @@ import { minutes } from '../bench/options.ts';
 import { runCommandLine } from '../command-line.ts';
 import { randomOf } from '../faults/cells.ts';
 import { Results } from '../faults/results.ts';
-import { commitOf, onInterrupt, progressTo, seedOf } from '../faults/campaign-run.ts';
+import { commitOf, onInterrupt, printResult, progressTo, seedOf } from '../faults/campaign-run.ts';
 import { resultsFile } from '../installed-files.ts';
 import type { Lab } from '../lab.ts';
 import { figure, type Growth } from './growth.ts';
@@ -51,11 +51,6 @@ const textOfSummary = (summary: SoakSummary): string => [
       || 'nothing happened that must not'}: ${summary.verdict}`,
 ].join('\n');
 
-function print({ json }: Flags, line: object, text: string): void {
-  if (process.stderr.isTTY) process.stderr.write('\r\u001b[K');
-  process.stdout.write(`${json ? JSON.stringify(line) : text}\n`);
-}
-
 /** Announces a run, and returns the options that both loads take. */
 function begin(
   flags: Flags, { commit, seed }: { readonly commit: string; readonly seed: number },
@@ -96,11 +91,11 @@ async function soakMigrations(flags: Flags): Promise<void> {
       const line = lineOf(step, { commit, seed, sitting });
       lines.push(line);
       results.add(line);
-      print(flags, line, textOf(line));
+      printResult(flags, line, textOf(line));
     },
   });
   const summary = summarise(lines, { commit, seed });
-  print(flags, summary, textOfSummary(summary));
+  printResult(flags, summary, textOfSummary(summary));
   if (summary.verdict === 'failed') process.exitCode = 1;
 }
 
@@ -120,14 +115,14 @@ async function soakMixed(flags: Flags): Promise<void> {
       const line = { kind: 'round', ...run, ...record };
       records.push(record);
       results.add(line);
-      print(flags, line, roundText(record));
+      printResult(flags, line, roundText(record));
     },
   });
   // Operations that an interrupt kept from running are no violations.
   if (options.interrupted.aborted) return;
   const summary = summariseMixed(records);
   const line = { kind: 'summary', ...run, temporal: temporalServer(), ...summary };
-  print(flags, line, summaryText(summary));
+  printResult(flags, line, summaryText(summary));
   if (summary.verdict === 'failed') process.exitCode = 1;
 }
 

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { Command } from 'commander';
 import { CodedError } from '../../../contracts/failures.ts';
 import { runCommandLine } from '../../../lab/command-line.ts';
+import { loopbackOnly } from '../../../lab/command.ts';
 import { cacheDirectory, installationRoot as root } from '../../../lib/installation.ts';
 import { tableRow } from '../../../lib/table.ts';
 import { filesOf, foldersOf, rowOf, sumOf, testLinesOf, type LineCount } from './lcov.ts';
@@ -38,7 +39,7 @@ function measure(language: string, commandsFor: (folder: string) => readonly str
   const report = join(folder, 'lcov.info');
   const lcov = existsSync(report) ? readFileSync(report, 'utf8') : '';
   const files = filesOf(lcov.replaceAll(`SF:${join(root, '/')}`, 'SF:'),
-    (path) => testLinesOf(readFileSync(join(root, path), 'utf8')));
+    (path) => testLinesOf(language === 'rust' ? readFileSync(join(root, path), 'utf8') : ''));
   if (files.length === 0) {
     throw new CodedError('internal', `the tests left nothing in ${report}; see their output above`);
   }
@@ -49,7 +50,7 @@ function measure(language: string, commandsFor: (folder: string) => readonly str
 
 program.command('typescript [files...]').description('the unit, workflow and end-to-end tests')
   .action((files: string[]) => measure('typescript', (folder) => [[
-    'unshare', '--net', 'sh', '-c', 'ip link set lo up && exec "$@"', '-',
+    ...loopbackOnly,
     // V8's coverage is less precise for code from the compile cache.
     'env', 'NODE_DISABLE_COMPILE_CACHE=1',
     'vitest', 'run', ...['unit', 'workflows', 'e2e'].map((name) => `--project=${name}`),

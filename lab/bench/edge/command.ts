@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 import { scriptPath } from '../../../lib/installation.ts';
 import { textTable } from '../../../lib/table.ts';
-import { runCommand } from '../../command.ts';
+import { loopbackOnly, runCommand } from '../../command.ts';
 import { count, listOf, seconds } from '../options.ts';
 import { openOutput, tell } from '../surroundings.ts';
 import type { FleetRecord, FleetSettings } from './fleet.ts';
@@ -31,7 +31,7 @@ interface EdgeFlags {
 
 async function measureFleet(settings: FleetSettings): Promise<FleetRecord> {
   const line = await runCommand([
-    'unshare', '--net', 'sh', '-c', 'ip link set lo up && exec "$@"', '-',
+    ...loopbackOnly,
     process.execPath, scriptPath('lab/bench/edge/fleet.ts'), JSON.stringify(settings),
   ], { timeoutMs: fleetMsMax });
   return JSON.parse(line, (_, value: unknown) =>

@@ -6,7 +6,9 @@ import { CodedError } from '../../../contracts/failures.ts';
 import { tableRow } from '../../../lib/table.ts';
 import { count, listOf, minutes, oneOf } from '../../bench/options.ts';
 import { resultsFile } from '../../installed-files.ts';
-import { commitOf, listCells, onInterrupt, progressTo, seedOf } from '../campaign-run.ts';
+import {
+  commitOf, listCells, onInterrupt, printResult, progressTo, seedOf,
+} from '../campaign-run.ts';
 import { endsOf } from '../coverage-page.ts';
 import { Results } from '../results.ts';
 import { isBad, RecoveryCampaign, type RecoveryResult } from './campaign.ts';
@@ -51,10 +53,6 @@ async function runCampaign(flags: Flags): Promise<void> {
     return listCells(plans, { json, nameOf: nameOfRecoveryCell, obstacleOf: () => null });
   }
   const [commit, file, tell] = [commitOf(), new Results(flags.out), progressTo(process.stderr)];
-  const print = (line: object, text: string): void => {
-    if (process.stderr.isTTY) process.stderr.write('\r\u001b[K');
-    process.stdout.write(`${json ? JSON.stringify(line) : text}\n`);
-  };
   const results: RecoveryResult[] = [];
   const campaign =
     new RecoveryCampaign((what) => tell(`${results.length}/${plans.length} ${what}`));
@@ -70,7 +68,7 @@ async function runCampaign(flags: Flags): Promise<void> {
       const line = { kind: 'recovery-run', commit, seed, run, ...result };
       results.push(result);
       file.add(line);
-      print(line, textOf(run, result));
+      printResult({ json }, line, textOf(run, result));
       if (performance.now() > endMs) break;
     }
   } finally {
@@ -79,7 +77,8 @@ async function runCampaign(flags: Flags): Promise<void> {
   const hits = results.filter(({ took }) => took);
   const failures = results.filter(isBad).map((one) =>
     `${nameOfRecoveryCell(one)}: ${'error' in one ? one.error : one.violations.join(', ')}`);
-  print({ kind: 'summary', commit, seed, runs: hits.length, outcomes: endsOf(hits), failures },
+  printResult({ json },
+    { kind: 'summary', commit, seed, runs: hits.length, outcomes: endsOf(hits), failures },
     `${hits.length} runs with a fault: ${endsOf(hits) || 'none'}; ${failures.length} went wrong`);
   if (failures.length > 0 || hits.length === 0) process.exitCode = 1;
 }
