@@ -7,7 +7,8 @@
 // durations, the reasons for skips and all failures, and ends with `N passed, N failed, N skipped`.
 // With --json, one JSON object follows that.
 import { spawn } from 'node:child_process';
-import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { functionArguments, releaseWords } from '../../native/release.mjs';
 import { parts } from './integrations.mjs';
@@ -15,7 +16,8 @@ import { cache, root } from './paths.mjs';
 import { findProgram } from './process.mjs';
 
 const native = join(root, 'native');
-const reports = join(cache, 'reports');
+/** Its own, because a release runs several gates at once. */
+const reports = mkdtempSync(join(tmpdir(), 'novacron-reports-'));
 /** Slowest tests that are listed. */
 const slowestCount = 10;
 /** More failed files than this indicate a real fault, and none is run again. */
@@ -224,13 +226,13 @@ const summarise = (results) => {
 
 const main = async () => {
   const [gate, ...filters] = process.argv.slice(2).filter((word) => word !== '--json');
-  mkdirSync(reports, { recursive: true });
   const results = [];
   for (const [name, stage] of stagesFor(gate, filters)) {
     console.log(`\n── ${name}`);
     const started = Date.now();
     results.push({ name, result: await stage(), ms: Date.now() - started });
   }
+  rmSync(reports, { recursive: true });
   const summary = summarise(results);
   if (process.argv.includes('--json')) console.log(JSON.stringify(summary));
   process.exitCode = summary.failed === 0 && summary.passed > 0 ? 0 : 1;

@@ -256,7 +256,7 @@ const benchSteps = (args) => [
 
 const guestCopyTests = ['guests/adopted', 'guests/copies'];
 
-/** What isolated long tests would otherwise fetch from a Debian mirror on first use. */
+/** What isolated long tests would otherwise download on first use. */
 const mirrorSteps = [
   { ...libguestfsStep, tests: ['guest-files', 'ransomware-demo', ...guestCopyTests] },
   {
@@ -275,6 +275,12 @@ const mirrorSteps = [
   {
     name: 'Debian 13 kernel', after: ['system packages', 'npm packages'],
     tests: ['machines-kvm', 'libvirt/apparmor'], run: runScript('lab/machines/emulated/kernel.ts'),
+  },
+  {
+    name: 'programs of release 0.2.0', after: ['guest image', 'function sandbox'],
+    tests: ['machines-package', 'machines-promotion', 'machines-upgrade', 'machines-upgrade-group',
+      'machines-upgrade-manual', 'released-programs'],
+    run: runScript('test/support/released-native.ts'),
   },
   {
     name: 'Debian guest', after: ['guest image'],

@@ -52,14 +52,15 @@ async function refuseSecondRun(): Promise<void> {
 program.command('run [steps...]', { isDefault: true })
   .description('run the steps or groups that have no result for this source')
   .option('--again', 'also run those that have failed', false)
+  .option('--jobs <n>', 'how many tests and campaigns run at once', count, 1)
   .option('--minutes <n>', 'begin no step later than this', minutes)
-  .action(async (only: string[], flags: { again: boolean; minutes?: number }) => {
+  .action(async (only: string[], flags: { again: boolean; jobs: number; minutes?: number }) => {
     await refuseSecondRun();
     const interrupt = new AbortController();
     for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(name, () => interrupt.abort());
     await runRelease({
-      root, steps, only, stepMsMax, again: flags.again, signal: interrupt.signal,
-      untilMs: Date.now() + (flags.minutes ?? Infinity) * 60_000,
+      root, steps, only, stepMsMax, again: flags.again, jobCount: flags.jobs,
+      signal: interrupt.signal, untilMs: Date.now() + (flags.minutes ?? Infinity) * 60_000,
       tell: (line) => void process.stderr.write(`${line}\n`),
     });
     const code = printStatus();

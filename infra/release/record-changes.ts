@@ -10,10 +10,10 @@ export const readFeaturePages = (root: string): Map<string, string> =>
   new Map(globSync('docs/features/*.md', { cwd: root })
     .map((path) => [path, readFileSync(join(root, path), 'utf8')]));
 
+type Change = (record: ReleaseRecord) => Partial<ReleaseRecord>;
+
 /** Reads it again first, because a cause may be added while a step runs. */
-export async function changeRecord(
-  root: string, change: (record: ReleaseRecord) => Partial<ReleaseRecord>,
-): Promise<void> {
+async function rewriteRecord(root: string, change: Change): Promise<void> {
   const before = readRecord(join(root, recordFile)) ?? emptyRecord;
   const record = { ...before, ...change(before) };
   for (const [file, data] of Object.entries({
@@ -22,6 +22,14 @@ export async function changeRecord(
   })) {
     await writeFileAtomically({ path: join(root, file), data, mode: publicFileMode });
   }
+}
+
+let lastChange = Promise.resolve();
+
+/** One change at a time, because two steps can end together. */
+export function changeRecord(root: string, change: Change): Promise<void> {
+  lastChange = lastChange.catch(() => {}).then(() => rewriteRecord(root, change));
+  return lastChange;
 }
 
 /** `number` counts from 1. Failure: input/invalid. */

@@ -28,12 +28,14 @@ const releaseRecord = z.object({
   version: z.literal(1),
   /** The source and the steps of the latest run. Pages need nothing but the record. */
   source: z.string(), steps: z.array(z.string()),
+  /** By step, the digest that its result must carry. */
+  sources: z.record(z.string(), z.string()),
   results: z.array(result), failures: z.array(failure),
 });
 export type ReleaseRecord = z.infer<typeof releaseRecord>;
 
 export const emptyRecord: ReleaseRecord =
-  { version: 1, source: '', steps: [], results: [], failures: [] };
+  { version: 1, source: '', steps: [], sources: {}, results: [], failures: [] };
 
 /** Null if there is none. Failure: input/invalid. */
 export function readRecord(path: string): ReleaseRecord | null {
@@ -47,7 +49,7 @@ export function readRecord(path: string): ReleaseRecord | null {
 }
 
 export const currentResult = (record: ReleaseRecord, step: string): Result | undefined =>
-  record.results.find((one) => one.step === step && one.source === record.source);
+  record.results.find((one) => one.step === step && one.source === record.sources[step]);
 
 /** `unexplained`: it has passed, but the cause of an earlier failure is not known. */
 export const stepStates = ['passed', 'failed', 'unexplained', 'due'] as const;

@@ -1,5 +1,5 @@
 /** The runner, with real npm scripts in a small git repository. */
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { chmodSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -9,7 +9,7 @@ import { stepsThatRun, withStatuses } from './pages.ts';
 import { explainFailure, readFeaturePages } from './record-changes.ts';
 import { isProven, stateOf } from './record.ts';
 import { recordNow, runRelease, type ReleaseRun } from './run.ts';
-import { sourceDigest } from './source.ts';
+import { sourceDigests } from './source.ts';
 import { releaseSteps, type Step } from './steps.ts';
 
 vi.setConfig({ testTimeout: 120_000 });
@@ -32,6 +32,7 @@ beforeEach(() => {
       violate) echo '{"violations":["2 copies ran at once"]}'; touch build/seen; exec sleep 600;;
       edit) touch new.ts;;
       silent) exit;;
+      pair/*) until [ $(grep -c pair build/ran) = 2 ]; do sleep 0.05; done; echo ended >>build/ran;;
       coverage/*) echo '{"total":{"lineCount":8,"coveredCount":7}}'; exit;;
     esac
     echo '{"passedFiles":["lib/a.test.ts","test/e2e/b.test.ts"],"skips":[]}'`);
@@ -41,7 +42,7 @@ afterEach(() => rmSync(root, { recursive: true }));
 
 const step = (name: string): Step => ({ name, command: `check ${name}` });
 async function run(steps: Step[], more: Partial<ReleaseRun> = {}) {
-  await runRelease({ root, steps, only: [], again: false, untilMs: Infinity, stepMsMax: 600_000, signal: new AbortController().signal, tell() {}, ...more });
+  await runRelease({ root, steps, only: [], again: false, jobCount: 1, untilMs: Infinity, stepMsMax: 600_000, signal: new AbortController().signal, tell() {}, ...more });
   return recordNow({ root, steps });
 }
 
@@ -52,9 +53,32 @@ it('resumes, keeps results through a change of documents, and voids them by a ch
   expect(isProven(await run(steps))).toBe(true);
   expect(read('build/ran')).toBe('a/1\nab\n');
   const changes = [() => {}, () => write('docs/models/A.tla', ''), () => chmodSync(join(root, 'check.sh'), 0o755), () => rmSync(join(root, 'check.sh'))];
-  expect(new Set(changes.map((change) => (change(), sourceDigest(root)))).size).toBe(4);
+  expect(new Set(changes.map((change) => (change(), sourceDigests(root, []).source))).size).toBe(4);
   expect(stateOf(recordNow({ root, steps }), 'ab')).toBe('due');
   await expect(run(steps, { only: ['b'] })).rejects.toThrow('no step or group is named b');
+});
+
+it('voids by a changed test only the steps that load it, and repeats those last', async () => {
+  const steps = [step('any'), { ...step('a'), testFiles: ['a.test.ts'] }, { ...step('b'), testFiles: ['b.test.ts'] }, step('new')];
+  const states = () => steps.map(({ name }) => stateOf(recordNow({ root, steps }), name)).join(' ');
+  await run(steps, { only: ['b', 'a', 'any'] });
+  write('a.test.ts', 'changed');
+  expect(states()).toBe('due due passed due');
+  await run(steps, { only: ['a', 'new'] });
+  expect(read('build/ran')).toBe('b\na\nany\nnew\na\n');
+  write('test/support/helper.ts', 'changed');
+  expect(states()).toBe('due due due due');
+});
+
+it('relies on no file importing a test', () => {
+  const { status, stdout } = spawnSync('git', ['grep', '-lP', String.raw`(from |import[ (])'[^']*\.test\.ts'`, '*.ts'], { cwd: installationRoot, encoding: 'utf8' });
+  expect([status, stdout]).toEqual([1, '']);
+});
+
+it('runs steps side by side if they allow it, and records each', async () => {
+  const pair = ['pair/1', 'pair/2'].map((name) => ({ ...step(name), sharesMachine: true }));
+  expect(isProven(await run([step('alone'), ...pair], { jobCount: 3 }))).toBe(true);
+  expect(read('build/ran')).toMatch(/ended\nended\nalone\n$/);
 });
 
 it('keeps the evidence of a failure, and takes no second try for its cause', async () => {

@@ -1,15 +1,16 @@
-/** Runs the steps that are due, one at a time, and records each as it ends. */
+/** Runs the steps that are due, and records each as it ends. */
 import { randomInt } from 'node:crypto';
 import { mkdirSync, rmSync } from 'node:fs';
 import { availableParallelism, cpus, release } from 'node:os';
 import { join } from 'node:path';
 import { CodedError } from '../../contracts/failures.ts';
+import { mapLimited } from '../../lib/map-limited.ts';
 import { jsonLinesIn, linesToKeep, problemOf, showsFailure } from './output.ts';
 import { changeRecord } from './record-changes.ts';
 import { emptyRecord, readRecord, recordFile, stateOf } from './record.ts';
 import type { ReleaseRecord, Result } from './record.ts';
 import { runScript } from './script.ts';
-import { headCommit, sourceDigest } from './source.ts';
+import { headCommit, sourceDigests } from './source.ts';
 import type { Step } from './steps.ts';
 
 export interface ReleaseRun {
@@ -19,6 +20,8 @@ export interface ReleaseRun {
   readonly only: readonly string[];
   /** Also runs those that have failed on this source. */
   readonly again: boolean;
+  /** How many steps run at once, of those that can share the machine. */
+  readonly jobCount: number;
   /** No step begins later than this. */
   readonly untilMs: number;
   readonly stepMsMax: number;
@@ -29,10 +32,10 @@ export interface ReleaseRun {
 /** The record, as it applies to the present source. */
 export const recordNow = ({ root, steps }: Pick<ReleaseRun, 'root' | 'steps'>): ReleaseRecord => ({
   ...readRecord(join(root, recordFile)) ?? emptyRecord,
-  source: sourceDigest(root), steps: steps.map(({ name }) => name),
+  ...sourceDigests(root, steps), steps: steps.map(({ name }) => name),
 });
 
-/** Failure: input/invalid. */
+/** In the order in which they are named. Failure: input/invalid. */
 export function chosenSteps({ steps, only }: Pick<ReleaseRun, 'steps' | 'only'>): Step[] {
   const isIn = ({ name }: Step, group: string): boolean => `${name}/`.startsWith(join(group, '/'));
   const unknown = only.find((group) => !steps.some((step) => isIn(step, group)));
@@ -40,12 +43,14 @@ export function chosenSteps({ steps, only }: Pick<ReleaseRun, 'steps' | 'only'>)
     throw new CodedError('input/invalid',
       `no step or group is named ${unknown}; \`npm run release -- list\` shows them`);
   }
-  return steps.filter((step) => only.length === 0 || only.some((group) => isIn(step, group)));
+  const named = only.flatMap((group) => steps.filter((step) => isIn(step, group)));
+  return [...new Set(only.length === 0 ? steps : named)];
 }
 
-async function runStep(run: ReleaseRun, { source, steps }: ReleaseRecord, step: Step) {
+async function runStep(run: ReleaseRun, step: Step): Promise<void> {
   const { root, tell } = run;
   const startedAt = new Date().toISOString();
+  const source = recordNow(run).sources[step.name]!;
   const attempt = { step: step.name, source, commit: headCommit(root), startedAt };
   const evidence = join('build/release', step.name, startedAt.replaceAll(/[-:.]/g, ''));
   const folder = join(root, evidence);
@@ -68,9 +73,10 @@ async function runStep(run: ReleaseRun, { source, steps }: ReleaseRecord, step: 
     seconds: Math.round((Date.now() - Date.parse(startedAt)) / 1_000),
     machine: `${availableParallelism()} cores of ${cpus()[0]?.model}, Linux ${release()}`,
   };
-  const isSameSource = sourceDigest(root) === source;
+  const { source: whole, sources, steps } = recordNow(run);
+  const isSameSource = sources[step.name] === source;
   await changeRecord(root, ({ results, failures }) => ({
-    source, steps,
+    source: whole, sources, steps,
     ...isSameSource && { results: [
       ...results.filter((one) => one.step !== step.name && steps.includes(one.step)), result] },
     ...problem !== null
@@ -81,7 +87,19 @@ async function runStep(run: ReleaseRun, { source, steps }: ReleaseRecord, step: 
       + 'result does not count; see `git status`, and edit code in another checkout');
   }
   if (problem === null) rmSync(join(folder, 'labs'), { recursive: true, force: true });
-  tell(`  ${result.outcome} after ${result.seconds} s${problem === null ? '' : `: ${problem}`}`);
+  tell(`  ${step.name} ${result.outcome} after ${result.seconds} s${
+    problem === null ? '' : `: ${problem}`}`);
+}
+
+/** A fix makes results void, so the steps that are the likeliest to need one come first. */
+function batchesOf(record: ReleaseRecord, due: readonly Step[]): Step[][] {
+  const passed =
+    new Set(record.results.flatMap((one) => (one.outcome === 'passed' ? one.step : [])));
+  return [due.filter(({ name }) => !passed.has(name)), due.filter(({ name }) => passed.has(name))]
+    .flatMap((steps) => [
+      steps.filter(({ sharesMachine }) => sharesMachine),
+      ...steps.filter(({ sharesMachine }) => !sharesMachine).map((step) => [step]),
+    ]);
 }
 
 /** An interrupted step stays due, unless it had failed. Failure: input/invalid. */
@@ -89,9 +107,15 @@ export async function runRelease(run: ReleaseRun): Promise<void> {
   const record = recordNow(run);
   const wanted = run.again ? ['due', 'failed'] : ['due'];
   const due = chosenSteps(run).filter(({ name }) => wanted.includes(stateOf(record, name)));
-  for (const [at, step] of due.entries()) {
-    if (run.signal.aborted || Date.now() > run.untilMs) return;
-    run.tell(`${at + 1} of ${due.length}: ${step.name}`);
-    await runStep(run, record, step);
+  const errors: unknown[] = [];
+  let begunCount = 0;
+  for (const batch of batchesOf(record, due)) {
+    await mapLimited(batch, run.jobCount, async (step) => {
+      if (errors.length > 0 || run.signal.aborted || Date.now() > run.untilMs) return;
+      run.tell(`${begunCount += 1} of ${due.length}: ${step.name}`);
+      // The other steps still end and are recorded.
+      await runStep(run, step).catch((error: unknown) => errors.push(error));
+    });
   }
+  if (errors.length > 0) throw errors[0];
 }

@@ -9,6 +9,10 @@ export interface Step {
   readonly name: string;
   /** An npm script and its arguments. `SEED` is fresh each time, and `OUT` is the step's folder. */
   readonly command: string;
+  /** The only `.test.ts` files that it loads; without this, any. */
+  readonly testFiles?: readonly string[];
+  /** Whether its verdict holds beside another step. */
+  readonly sharesMachine?: boolean;
   /** Returns why its output falls short, although the command has succeeded. */
   readonly shortfall?: (lines: readonly Line[]) => string | null;
 }
@@ -54,20 +58,22 @@ const scriptOfFolder: Readonly<Record<string, string>> =
 
 export const stepOfTest = (file: string): string => file.replaceAll(/^test\/|\.test\.ts$/g, '');
 
+/** These judge rates or shares of the CPU, or change the whole machine. */
+const testsThatRunAlone = /\/(bench-peers|cpu-share|huge-pages|link-use|rust-ignored|throttle)\./;
+/** It runs unit tests against its mutants. */
+const testOfTests = 'test/long/code-mutants.test.ts';
+
 /** One for each file that the gate leaves out, or runs without its long cases. */
 function testSteps(root: string): Step[] {
   const whole = globSync('test/{cluster,long,models}/**/*.test.ts', { cwd: root }).sort();
   return [...filesWithLongCases(root), ...whole].map((file) => ({
     name: stepOfTest(file),
     command: `${scriptOfFolder[file.split('/')[1]!] ?? 'test:long'} ${file}`,
+    sharesMachine: !testsThatRunAlone.test(file), ...file !== testOfTests && { testFiles: [file] },
   }));
 }
 
-/** Tests come first: a fix makes every result void, and they are the likeliest to need one. */
-export const releaseSteps = (root: string): Step[] => [
-  { name: 'gate', command: 'ready' },
-  ...testSteps(root),
-  ...languages.map((one) => ({ name: `coverage/${one}`, command: `coverage ${one}` })),
+const randomisedSteps: readonly Step[] = [
   ...Object.entries({ pbft: 200, raft: 50, ledger: 100, gossip: 3 }).map(([engine, seeds]) =>
     ({ name: `sim/${engine}`, command: `sim --engine ${engine} --seeds ${seeds} --seed SEED` })),
   { name: 'sim/attacks', command: 'attack --calm-minutes 30 --seed SEED' },
@@ -81,8 +87,19 @@ export const releaseSteps = (root: string): Step[] => [
   { name: 'faults/link', command: `faults link --total 100 ${kept}` },
   campaign('sites', 25, 'sites'),
   ...Array.from({ length: 10 }, (_, at) => campaign(`recovery-${at + 1}`, 10, 'recovery')),
+];
+
+const measurements: readonly Step[] = [
   soak('migrations'), soak('mixed'),
   ...Object.entries(benchmarks).map(([name, words]) =>
     ({ name: `bench/${name}`, command: `bench ${words}` })),
   { name: 'package', command: 'package' },
+];
+
+export const releaseSteps = (root: string): Step[] => [
+  { name: 'gate', command: 'ready' },
+  ...testSteps(root),
+  ...languages.map((one) => ({ name: `coverage/${one}`, command: `coverage ${one}` })),
+  ...randomisedSteps.map((step) => ({ ...step, testFiles: [], sharesMachine: true })),
+  ...measurements.map((step) => ({ ...step, testFiles: [] })),
 ];
