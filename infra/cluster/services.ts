@@ -301,12 +301,13 @@ export async function startServices(
   await supervisorOf(machine).start(except);
 }
 
+/** A function or another machine may run the workflows. A new installation disables every unit. */
+export const isControlWorkerOff = async (supervisor: Supervisor): Promise<boolean> =>
+  await supervisor.isDisabled('control') && !await supervisor.isDisabled('runner');
+
 /** Starts and returns the services, except a control worker that the operator has disabled. */
 export async function resumeServices(machine: Machine): Promise<readonly Service[]> {
-  const supervisor = supervisorOf(machine);
-  // After a new installation of the package, all units are disabled.
-  const isUnwanted = machine.founder !== null
-    && await supervisor.isDisabled('control') && !await supervisor.isDisabled('runner');
+  const isUnwanted = machine.founder !== null && await isControlWorkerOff(supervisorOf(machine));
   await startServices(machine, isUnwanted ? ['control'] : []);
   return servicesOf(machine).filter((service) => service !== 'control' || !isUnwanted);
 }

@@ -7,6 +7,7 @@ import { readConfigFile } from '../../../lib/input-file.ts';
 import { version } from '../../../lib/installation.ts';
 import { chosenBuildId, isRelease } from '../../../lib/releases.ts';
 import { configPath } from '../machine.ts';
+import { isControlWorkerOff } from '../services.ts';
 import { askLedger, askTemporal } from './clients.ts';
 import { awaitService, refusal, restartStep } from './step.ts';
 import type { Planner, Step, Upgrade } from './step.ts';
@@ -48,7 +49,7 @@ export const controlSteps: Planner = async (upgrade) => {
   if (machine.founder === null) return [];
   const path = configPath(machine.layout, 'control');
   const chosen = chosenBuildId(path, readConfigFile({ path, schema: workerKeys }).buildId);
-  if (chosen !== null || await supervisor.isDisabled('control')) {
+  if (chosen !== null || await isControlWorkerOff(supervisor)) {
     note(`The control worker is left alone, because ${chosen === null ? 'its unit is disabled'
       : `${path} sets the buildId ${chosen}`}. See "Control workers" in `
       + 'docs/operations/upgrade.md.');

@@ -9,7 +9,9 @@ import { takeBackup } from '../backup/take.ts';
 import { writeFounderConfigs, writeHostConfigs } from '../config-files.ts';
 import { run } from '../detect.ts';
 import { apiObstacle, awaitServices } from '../readiness.ts';
-import { replaceUnits, servicesOf, staleUnits, type Service } from '../services.ts';
+import {
+  isControlWorkerOff, replaceUnits, servicesOf, staleUnits, type Service,
+} from '../services.ts';
 import { adaptAppArmor } from '../unit-settings.ts';
 import { controlSteps } from './control.ts';
 import { databaseSteps } from './database.ts';
@@ -83,8 +85,7 @@ const cloudSteps: Planner = async ({ machine }) => {
 const checkSteps: Planner = async ({ machine, supervisor, report }) => [{
   name: 'check', summary: 'start any new service, and wait until all work',
   run: async () => {
-    // A function or another machine may run the workflows instead.
-    await supervisor.start(await supervisor.isDisabled('control') ? ['control'] : []);
+    await supervisor.start(await isControlWorkerOff(supervisor) ? ['control'] : []);
     await awaitServices(machine, (line) => report(`  ${line}`), machine.host.edge);
   },
 }];
