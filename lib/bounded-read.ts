@@ -20,8 +20,10 @@ export async function readText(source: Source, bytesMax: number, name: string): 
   return new TextDecoder().decode(Buffer.concat(chunks));
 }
 
+export class AnswerTooLarge extends Error {}
+
 /** Like a broken connection, its errors have no code: the caller knows whose fault they are. */
 export const readJsonAnswer = (source: Source, bytesMax = answerBytesMax): Promise<unknown> =>
   readText(source, bytesMax, 'the answer').then(JSON.parse, (error: unknown) => {
-    throw error instanceof CodedError ? new Error(error.detail) : error;
+    throw error instanceof CodedError ? new AnswerTooLarge(error.detail) : error;
   });

@@ -2,9 +2,10 @@
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import { writeRecord } from '../../client/ledger/records.ts';
 import { projectEntry } from '../../contracts/api/project.ts';
+import { CodedError } from '../../contracts/failures.ts';
 import { vmName, type HostName, type Identity } from '../../contracts/identity.ts';
 import type { LedgerKeeping } from '../../contracts/ledger-group.ts';
 import type { Ledger, LedgerEvent } from '../../contracts/ownership.ts';
@@ -129,4 +130,7 @@ it('has a host name the VM whose key a rebuilt ledger lacks, but not one that is
   expect(await problemsAt(2)).toContain('restore a ledger');
   keys.fetch = first.keyOn.bind(null, hostA);
   expect(await problemsAt(3)).toBe('');
+  const refuse = vi.spyOn(keys, 'fetch').mockRejectedValue(new CodedError('vm/locked', 'not yours'));
+  expect([await problemsAt(4), await problemsAt(4.01)]).toEqual(['', '']);
+  expect(refuse.mock.calls.map(([name]: unknown[]) => name)).toEqual([vm, other]);
 });

@@ -1,7 +1,7 @@
 /** Instant queries against Prometheus's HTTP API, for rollout gates. */
 import { z } from 'zod';
 import { CodedError } from '../../../contracts/failures.ts';
-import { readJsonAnswer } from '../../../lib/bounded-read.ts';
+import { AnswerTooLarge, readJsonAnswer } from '../../../lib/bounded-read.ts';
 
 const timeoutMs = 10_000;
 const answerBytesMax = 16 << 20;
@@ -21,9 +21,10 @@ export async function highestSample(url: string | null, query: string): Promise<
   const answer: unknown = await fetch(`${url.replace(/\/+$/, '')}/api/v1/query`, {
     method: 'POST', body: new URLSearchParams({ query }), redirect: 'error',
     signal: AbortSignal.timeout(timeoutMs),
-  }).then(({ body }) => readJsonAnswer(body!, answerBytesMax)).catch(({ message }: Error) => {
-    if (message.startsWith('the answer is larger')) {
-      throw new CodedError('rollout/refused', `${message}; aggregate the query, e.g. with max()`);
+  }).then(({ body }) => readJsonAnswer(body!, answerBytesMax)).catch((error: unknown) => {
+    if (error instanceof AnswerTooLarge) {
+      throw new CodedError('rollout/refused',
+        `${error.message}; aggregate the query, e.g. with max()`);
     }
     throw new CodedError('rollout/pending', `no Prometheus answers at ${url}`);
   });

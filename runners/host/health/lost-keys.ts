@@ -10,7 +10,7 @@ import { readKeyId } from '../../hypervisor/encryption/vm-keys.ts';
 import type { Hypervisor } from '../../hypervisor/hypervisor.ts';
 
 /** A ledger can be restored while this runner lives, so no answer holds for ever. */
-const answerHoldsMs = { known: 600_000, lost: 60_000 };
+const answerHoldsMs = { known: 600_000, lost: 60_000, refused: 60_000 };
 
 interface Answer {
   readonly key: keyof typeof answerHoldsMs;
@@ -55,7 +55,8 @@ export class LostKeys {
       await this.#host.keys.fetch(vm, await readKeyId(this.#host.paths(vm)));
       return 'known';
     } catch (error) {
-      return error instanceof CodedError && error.detail.includes(unknownKeyText) ? 'lost' : null;
+      if (!(error instanceof CodedError) || error.code !== 'vm/locked') return null;
+      return error.detail.includes(unknownKeyText) ? 'lost' : 'refused';
     }
   }
 }
