@@ -8,7 +8,7 @@ import { listCertificates, openAuthority } from '../../lib/pki/certificates.ts';
 import { openRevocation, signRevocation } from '../../lib/pki/revocation-record.ts';
 import type { RevocationRecord } from '../../lib/pki/revocation-record.ts';
 import {
-  expiredKeptMs, extendRevocations, packRevocations, readRevocations,
+  entryRetention, extendRevocations, packRevocations, readRevocations,
 } from '../../lib/pki/revocation.ts';
 import { hasCode } from '../failure-of-error.ts';
 import { readRecord, readRecords, writeRecord, type RecordLedger } from './records.ts';
@@ -24,7 +24,6 @@ interface Parts {
 }
 
 const dayMs = 86_400_000;
-const certificateLifeMsMax = 825 * dayMs;
 /** A token is valid for a day at most. */
 const usedTokenKeptMs = 2 * dayMs;
 const attemptCountMax = 5;
@@ -38,7 +37,7 @@ const ifNoRoom = (error: unknown): void => {
 async function exchange({ dir, ledger, nowMs }: Parts): Promise<RevocationRecord[]> {
   const of = 'revocation';
   const [{ roots }, key] = [await openAuthority(dir), await readAuthorityKey(dir)];
-  const ends = new Map((await listCertificates(dir)).map((one) => [one.serial, one.notAfterMs]));
+  const retention = entryRetention(await listCertificates(dir));
   const stored = (await readRecords(ledger, { of }).catch(ifNoRoom))?.records ?? [];
   const versions = new Map(stored.map(({ name, version }) => [name, version]));
   const all = new Map(stored.flatMap((record) => openRevocation(record, roots) ?? [])
@@ -46,8 +45,7 @@ async function exchange({ dir, ledger, nowMs }: Parts): Promise<RevocationRecord
   const write = (name: string, value: RevocationRecord | null) =>
     writeRecord(ledger, { of, name, value, ifVersion: versions.get(name) ?? 0 }).catch(ifNoRoom);
   for (const entry of (await readRevocations(dir)).entries) {
-    const keptUntilMs = expiredKeptMs
-      + (ends.get(entry.serial) ?? entry.atMs + certificateLifeMsMax);
+    const keptUntilMs = retention(entry);
     if (all.has(entry.serial) || keptUntilMs < nowMs) continue;
     const record = await signRevocation({ ...entry, keptUntilMs }, key);
     all.set(entry.serial, record);
@@ -69,8 +67,7 @@ export async function shareRevocations(parts: Parts): Promise<boolean> {
     const entries = await exchange(parts);
     // `cert publish` brings revocations that no record has.
     const published = await ledger.newerRevocations(0);
-    const sinceMs = nowMs - certificateLifeMsMax - expiredKeptMs;
-    await extendRevocations({ dir, entries, published, sinceMs, nowMs });
+    await extendRevocations({ dir, entries, published, nowMs });
     const list = packRevocations(await readFile(join(dir, 'revoked.json'), 'utf8'));
     try {
       return await ledger.publishRevocations(list);

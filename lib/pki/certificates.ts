@@ -33,7 +33,7 @@ const authorityValidDays = 3650;
 export const defaultValidDays = 90;
 /** Shorter certificates would expire between two attempts to renew them. */
 const validMsMin = 30_000;
-const validDaysMax = 825;
+export const validDaysMax = 825;
 const addressCountMax = 32;
 
 const ed25519 = { name: 'Ed25519' } as const;

@@ -18,7 +18,9 @@ import { identityUri } from '../../contracts/identity.ts';
 import type { Identity } from '../../contracts/identity.ts';
 import { publicFileMode, withLockFile, writeFileAtomically } from '../atomic-file.ts';
 import { readAuthorityKey, signWith } from './authority-key.ts';
-import { listCertificates, openAuthority } from './certificates.ts';
+import {
+  listCertificates, openAuthority, validDaysMax, type IssuedCertificate,
+} from './certificates.ts';
 import { readGaps } from './record-gaps.ts';
 import { readAllRoots, readRoots } from './roots.ts';
 
@@ -133,6 +135,18 @@ export interface RevocationRequest {
   readonly except?: readonly string[];
 }
 
+/**
+ * Says until when the list needs an entry. Revoking an expired certificate frees a host's name, so
+ * that entry is needed for a while too.
+ */
+export function entryRetention(
+  issued: readonly IssuedCertificate[],
+): (entry: RevokedFile['entries'][number]) => number {
+  const ends = new Map(issued.map(({ serial, notAfterMs }) => [serial, notAfterMs]));
+  return ({ serial, atMs }) =>
+    Math.max(atMs, ends.get(serial) ?? atMs + validDaysMax * 86_400_000) + expiredKeptMs;
+}
+
 /** A restored authority must take the operator's word that it issued a serial. */
 const unrecorded = (dir: string, of: RevocationRequest['of']) =>
   ('serial' in of && /^[4-7][0-9a-f]{31}$/i.test(of.serial) && readGaps(dir).length > 0
@@ -162,11 +176,13 @@ export async function revokeCertificates(
           + 'see `novacron cert list`');
     }
     const { entries, issuedAtMs } = await readRevocations(dir);
-    const known = new Set(entries.map(({ serial }) => serial));
-    const fresh = chosen.filter(({ serial }) => !known.has(serial));
+    const keptUntilMs = entryRetention(issued);
+    const kept = entries.filter((entry) => keptUntilMs(entry) >= nowMs);
+    const known = new Set(kept.map(({ serial }) => serial));
+    // Of those that the list may have dropped before, only the newest matters: it holds the name.
     const expired = new Set(issued.filter(({ notAfterMs }) => notAfterMs + expiredKeptMs < nowMs)
-      .map(({ serial }) => serial));
-    const kept = entries.filter(({ serial }) => !expired.has(serial));
+      .map(({ serial }) => serial).filter((serial) => serial !== chosen.at(-1)!.serial));
+    const fresh = chosen.filter(({ serial }) => !known.has(serial) && !expired.has(serial));
     // Later than the one before, also in the same millisecond or when the clock was set back.
     await writeRevoked(dir, Math.max(nowMs, issuedAtMs + 1), [
       ...kept, ...fresh.map((one) => ({ ...one, reason, atMs: nowMs })),
@@ -397,16 +413,17 @@ export async function signRevocationsAgain(dir: string, nowMs: number): Promise<
 
 /**
  * Signs a new list if the authority's own lacks one of `entries`, or if the packed list `published`
- * does and would win by its time. It also takes what `published` has revoked since `sinceMs`.
+ * does and would win by its time. It also takes the entries of `published` that are still needed.
  */
-export const extendRevocations = ({ dir, entries, published, sinceMs, nowMs }: {
+export const extendRevocations = ({ dir, entries, published, nowMs }: {
   readonly dir: string; readonly entries: RevokedFile['entries'];
-  readonly published: string | null; readonly sinceMs: number; readonly nowMs: number;
+  readonly published: string | null; readonly nowMs: number;
 }): Promise<void> => withAuthorityLock(dir, async () => {
   const own = await readRevocations(dir);
   const other = published === null ? own : parseRevoked(
     "the ledger's list", unpackRevocations(published), await rootsOfStored(dir));
-  const all = new Map([...other.entries.filter(({ atMs }) => atMs >= sinceMs), ...entries]
+  const keptUntilMs = entryRetention(await listCertificates(dir));
+  const all = new Map([...other.entries.filter((entry) => keptUntilMs(entry) >= nowMs), ...entries]
     .map((entry) => [entry.serial, entry]));
   const lackedBy = ({ serials }: RevokedFile) => {
     const known = new Set(serials);

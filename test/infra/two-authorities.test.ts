@@ -87,6 +87,21 @@ it('ignores and removes a record that the authority did not sign, and one that h
   expect(await names()).toEqual([]);
 });
 
+it('does not take an expired entry back from the list that the ledger still has', async () => {
+  const { one: dir, revoke, share, inForce } = await twoAuthorities();
+  const serials = [];
+  for (const day of [0, 84, 168, 252, 336]) {
+    const nowMs = Date.now() + day * dayMs;
+    serials.push((await issueCertificate({ dir, identity: asHost(hostName('brief')), addresses: [], validDays: 90, nowMs })).serial);
+    await revoke(dir, 'brief', nowMs);
+    await share(dir, nowMs);
+  }
+  expect(inForce()).toEqual(serials.slice(-2).toSorted());
+  // This frees the host's name again.
+  expect(await revoke(dir, 'brief', Date.now() + 500 * dayMs)).toBe(serials.at(-1));
+  expect((await readRevocations(dir)).serials).toEqual(serials.slice(-1));
+});
+
 it('lets a running authority publish its revocations and learn the other\'s', async () => {
   const { one, two, revoke, serve, inForce } = await twoAuthorities();
   await Promise.all([serve(one), serve(two)]);

@@ -79,7 +79,8 @@ describeInLab('a year of a cluster', () => {
     const authority = ['--dir', kept('h1/authority')];
     await aging.perform(`POST /v1/vms/${vm}/migrate`, { to: aging.day / roundDays % 2 === 0 ? 'h2' : 'h1' });
     await aging.run('cert', 'issue', identity, ...authority, '--out', kept('issued'));
-    await aging.run('cert', 'revoke', identity, ...authority);
+    expect.soft(await aging.run('cert', 'revoke', identity, ...authority))
+      .toMatchObject({ revoked: [expect.any(String)], problem: null });
     const { code, stdout } = await aging.cluster.run(1, 'status');
     expect.soft(code, stdout).toBe(0);
     console.info(`day ${aging.day}: points are ${(await pointAges(aging)).join(', ')} days old`);
@@ -121,7 +122,8 @@ describeInLab('a year of a cluster', () => {
     expect.soft(usageDays).toBeGreaterThan(365);
     expect.soft(usageDays).toBeLessThanOrEqual(401);
     for (const path of ['h1/authority/revoked.json', 'h2/etc/tls/revoked.json']) {
-      expect(JSON.parse(readFileSync(kept(path), 'utf8')).serials, path).toHaveLength(Math.ceil((90 + 30) / roundDays));
+      const list = readFileSync(kept(path), 'utf8');
+      expect(JSON.parse(list).serials, `${path}: ${list}`).toHaveLength(Math.ceil((90 + 30) / roundDays));
     }
   });
 
