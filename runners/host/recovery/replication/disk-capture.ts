@@ -264,6 +264,7 @@ export class DiskCapture {
       } finally {
         await rm(filename, { force: true });
       }
+      // QEMU warns that it does not know the target's cluster size. A raw file has none.
       jobs.push({ type: 'blockdev-backup', data: {
         'job-id': `${prefixes.job}${disk}`, device: imageNode(disk), target, sync: 'none',
         'filter-node-name': `cbw-${disk}`,
