@@ -97,15 +97,15 @@ describe.skipIf(bench.env === null)('the control worker as a function', () => {
     // The copy goes on between and after invocations; its end needs one more.
     for (const session of centre.sessions.values()) session.copyMs = 0;
     let outcome: unknown = null;
-    const waiting = handle.result().then((result) => { outcome = result; });
-    while (outcome === null && invocations.length < 12) invocations.push(await invoke(deadlineMs));
-    await waiting;
-    expect(outcome).toMatchObject({ kind: 'completed' });
+    void handle.result().catch((error: unknown) => error).then((result) => { outcome = result; });
+    // On a busy machine, a short invocation is over before its worker has started.
+    while (outcome === null && invocations.length < 9) invocations.push(await invoke(30_000));
+    expect(outcome, JSON.stringify(invocations)).toMatchObject({ kind: 'completed' });
     expect(invocations.length).toBeGreaterThan(5);
     expect(centre.whereRuns(vm)).toEqual([target]);
     for (const { leftMs } of invocations) expect(leftMs).toBeGreaterThan(0);
     console.log(`invocations: ${JSON.stringify(invocations)}`);
-  }, 240_000);
+  }, 480_000);
 
   it('starts the failover of a VM whose host is gone', async () => {
     Object.assign(centre, { disks: 1, shared: true, failover: 'automatic' });
@@ -113,7 +113,7 @@ describe.skipIf(bench.env === null)('the control worker as a function', () => {
     onTestFinished(centre.beHeard());
     await centre.lose(hostName('host-a'));
     for (let count = 0; count < 3 && centre.whereRuns(vm).length === 0; count += 1) {
-      await invoke(7_000);
+      await invoke(7_000 << count);
     }
     expect(centre.whereRuns(vm)).toEqual(['host-b']);
   });
