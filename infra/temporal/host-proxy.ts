@@ -18,12 +18,12 @@ const passedHeaders = [':path', 'grpc-timeout', 'client-name', 'client-version',
   'temporal-namespace', 'supported-server-versions'];
 
 /** Reads the one message of a unary call; null if there is none. */
-async function readMessage(stream: Readable): Promise<Buffer | null> {
+export async function readMessage(stream: Readable): Promise<Buffer | null> {
   const chunks: Buffer[] = [];
   let length = 0;
   for await (const chunk of stream.iterator({ destroyOnReturn: false }) as AsyncIterable<Buffer>) {
     length += chunk.length;
-    if (length > messageBytesMax) throw new Error('the message is too large');
+    if (length > messageBytesMax) throw new Error(`the message exceeds ${messageBytesMax} bytes`);
     chunks.push(chunk);
   }
   if (length < prefixBytes) return null;
@@ -32,7 +32,7 @@ async function readMessage(stream: Readable): Promise<Buffer | null> {
   return framed[0] === 0 ? message : gunzipSync(message, { maxOutputLength: messageBytesMax });
 }
 
-function frame(message: Uint8Array): Buffer {
+export function frame(message: Uint8Array): Buffer {
   const framed = Buffer.concat([Buffer.alloc(prefixBytes), message]);
   framed.writeUInt32BE(message.length, 1);
   return framed;
@@ -80,10 +80,10 @@ async function forward(
 /** Tasks that began before the fronts shared a key carry the signature of this front's own. */
 export type ProxyCaller = Caller & { readonly ownKey?: Buffer };
 
-/** Null for a request that is refused or malformed. */
+/** Null for a request that is refused. Rejects one that is malformed or beyond a limit. */
 const allowedRequest = (call: ServerHttp2Stream, right: Right, caller: ProxyCaller) =>
   readMessage(call).then((message) => message && (right.request(message, caller)
-    ?? right.request(message, { ...caller, key: caller.ownKey ?? caller.key }))).catch(() => null);
+    ?? right.request(message, { ...caller, key: caller.ownKey ?? caller.key })));
 
 /** Serves one connection of a host until either side closes. */
 export function proxyHost(
@@ -117,14 +117,17 @@ function serveCalls(
     const method = headers[':path'] ?? '';
     const right = hostRights.get(method);
     const serve = async (): Promise<void> => {
-      const message = right && await allowedRequest(call, right, caller);
+      let reason = `host/${caller.host} may only poll its own task queue and answer its own tasks`;
+      const message = right && await allowedRequest(call, right, caller).catch((error: Error) => {
+        reason = `the request of host/${caller.host} cannot be read: ${error.message}`;
+        return null;
+      });
       if (right && message) {
         return forward({ call, headers, message }, temporal,
           (response) => right.response?.(response, caller) ?? response);
       }
-      logger.warn({ host: caller.host, method }, 'call refused');
-      fail(call, grpcStatus.permissionDenied,
-        `host/${caller.host} may only poll its own task queue and answer its own tasks`);
+      logger.warn({ host: caller.host, method, reason }, 'call refused');
+      fail(call, grpcStatus.permissionDenied, reason);
     };
     serve().catch((error: unknown) => fail(call, grpcStatus.unavailable, String(error)));
   });

@@ -3,12 +3,34 @@
  * Temporal's task tokens are not signed, so the front signs each for the host that receives it.
  */
 import { createHmac, timingSafeEqual } from 'node:crypto';
+import { createRequire } from 'node:module';
 import proto from '@temporalio/proto';
 import { hostTaskQueue, type HostName } from '../../contracts/identity.ts';
 
 const api = proto.temporal.api.workflowservice.v1;
 const service = '/temporal.api.workflowservice.v1.WorkflowService/';
 const signatureBytes = 32;
+/** Two bytes can decode to an object, so a message's size does not bound its memory. */
+const fieldCountMax = 100_000;
+
+interface FieldReader {
+  tag(): number;
+}
+
+/** Temporal's types accept only a reader of their own copy of the library. */
+const { Reader } = createRequire(import.meta.resolve('@temporalio/proto'))('protobufjs/light') as
+  { Reader: { create(bytes: Buffer): FieldReader } };
+
+function limitedReader(bytes: Buffer): FieldReader {
+  const reader = Reader.create(bytes);
+  const nextTag = reader.tag.bind(reader);
+  let count = 0;
+  reader.tag = () => {
+    if ((count += 1) <= fieldCountMax) return nextTag();
+    throw new Error(`the message has more than ${fieldCountMax} fields`);
+  };
+  return reader;
+}
 
 export interface Caller {
   readonly host: HostName;
@@ -23,7 +45,7 @@ export interface Right {
 }
 
 interface MessageType<Message> {
-  decode(bytes: Uint8Array): Message;
+  decode(from: Uint8Array | FieldReader): Message;
   encode(message: NoInfer<Message>): { finish(): Uint8Array };
 }
 
@@ -32,7 +54,7 @@ const checked = <Message>(
   type: MessageType<Message>, isAllowed: (message: Message, caller: Caller) => boolean,
 ): Right => ({
   request(bytes, caller) {
-    const message = type.decode(bytes);
+    const message = type.decode(limitedReader(bytes));
     return isAllowed(message, caller) ? type.encode(message).finish() : null;
   },
 });

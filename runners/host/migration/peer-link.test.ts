@@ -208,4 +208,14 @@ describe('the peer link', () => {
     link.send({ version: 1, kind: 'nonsense' } as unknown as PeerMessage);
     expect(await link.gone).toBeInstanceOf(Error);
   });
+
+  test('keeps 1,000 messages for a later listener, and ends at the next', async () => {
+    const link = await openPeerLink(target(), await tlsOf('host', 'h1'), hello);
+    for (let count = 0; count < 1_100; count += 1) link.send(drained);
+    expect((await links.at(-1)?.gone)?.message).toContain('more than 1000 messages');
+    const kept: PeerMessage[] = [];
+    links.at(-1)?.listen((message) => kept.push(message));
+    expect(kept).toHaveLength(1_000);
+    await link.gone;
+  });
 });

@@ -33,6 +33,10 @@ const tunnelCountMax = 256;
 const clockSampleCount = 5;
 /** No further one after this long: it would wait behind the copy, in one direction only. */
 const clockSamplingMsMax = 50;
+/** Messages that wait for a listener. A whole migration has fewer than ten. */
+const waitingCountMax = 1_000;
+/** Each ping is answered, so a peer that pings and never reads would fill the memory. */
+const unsentBytesMax = 1 << 20;
 
 type MessageListener = (message: PeerMessage) => void;
 
@@ -144,13 +148,20 @@ export class PeerLink implements PeerConversation {
     this.send({ version: 1, kind: 'ping', sentMs: nowMs() });
   }
 
+  /** An exception ends the link. */
   #dispatch(message: PeerMessage): void {
     if (message.kind === 'ping') {
+      if (this.#socket.writableLength > unsentBytesMax) {
+        throw new Error(`the peer left more than ${unsentBytesMax} bytes unread`);
+      }
       this.send({ version: 1, kind: 'pong', sentMs: message.sentMs, nowMs: nowMs() });
     } else if (message.kind === 'pong') {
       const { sentMs, nowMs: peerMs } = message;
       this.#pongs.shift()?.({ sentMs, peerMs, receivedMs: nowMs() });
     } else if (this.#listener === null) {
+      if (this.#waiting.length >= waitingCountMax) {
+        throw new Error(`the peer sent more than ${waitingCountMax} messages ahead of their turn`);
+      }
       this.#waiting.push(message);
     } else {
       this.#listener(message);
