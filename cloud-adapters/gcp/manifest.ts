@@ -2,12 +2,14 @@
  * The list of a point's pieces. It is cut into pages, which a round shares with its parent unless
  * it changes them, so that a round reads and writes little more than its changes.
  */
-import { gunzipSync, gzipSync } from 'node:zlib';
+import { gzipSync } from 'node:zlib';
+import { z } from 'zod';
 import { mib } from '../../contracts/units.ts';
 import type { RunFolder } from './bucket.ts';
 import { mapRequests } from './concurrency.ts';
-import { overlap, parsePiece, withoutRepeats } from './pieces.ts';
+import { overlap, parsePiece, pieceLengths, withoutRepeats } from './pieces.ts';
 import type { Piece } from './pieces.ts';
+import { isPlain, parseList } from './stored-list.ts';
 
 export const pageBytes = 128 * mib;
 
@@ -26,21 +28,24 @@ const byPage = (names: readonly string[]): Map<number, string[]> =>
   Map.groupBy(names, (name) => pageNumberOf(parsePiece(name)));
 
 const pack = (value: unknown): Buffer => gzipSync(JSON.stringify(value));
-const unpack = (data: Buffer): unknown =>
-  JSON.parse(gunzipSync(data, { maxOutputLength: 256 * mib }).toString());
 
-export function parseManifest(data: Buffer): Manifest {
+const pieceRow = z.string().regex(/^pieces\/[^/]+\/\d{1,7}\.\d{1,10}(\.\d{1,7}\.\d{1,7})?$/)
+  .refine((name) => pieceLengths.includes(parsePiece(name).length));
+const pageRow = z.tuple([z.int().min(0), z.string().regex(/^pieces\/[^/]+\/page-\d+$/)]);
+
+export function parseManifest(data: Buffer, object: string): Manifest {
   // Release 0.2.0 wrote one plain list of all pieces.
-  return data.toString('latin1', 0, 1) === '[' ? byPage(JSON.parse(data.toString()) as string[])
-    : new Map(unpack(data) as [number, Page][]);
+  return isPlain(data) ? byPage(parseList(data, pieceRow, object))
+    : new Map(parseList(data, pageRow, object));
 }
 
 export const readManifest = async (folder: RunFolder, object: string): Promise<Manifest> =>
-  parseManifest(await folder.read(object));
+  parseManifest(await folder.read(object), object);
 
 /** Its pieces, in the disk's order. */
 export async function readPage(folder: RunFolder, page: Page = []): Promise<Piece[]> {
-  const names = typeof page === 'string' ? unpack(await folder.read(page)) as string[] : page;
+  const names =
+    typeof page === 'string' ? parseList(await folder.read(page), pieceRow, page) : page;
   return names.map(parsePiece).sort((a, b) => a.offset - b.offset);
 }
 

@@ -27,7 +27,7 @@ async function retire(folder: RunFolder, write: string): Promise<Manifest[]> {
   if (data === undefined) return Object.values(await listSent(folder, write));
   await folder.put(retired, data);
   await folder.delete(sealed);
-  return [parseManifest(data)];
+  return [parseManifest(data, retired)];
 }
 
 /** Deletes those of the pages, and of their pieces, that no sealed point of the chain has. */
