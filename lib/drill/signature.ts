@@ -20,6 +20,10 @@ export const cosignReport = async (
 ): Promise<MlDsaSignature> => signMlDsa(
   'novacron drill report', signedBytes(report), createPrivateKey(await readFile(keyPath)));
 
+/** JSON reads 1e999 as Infinity and writes that as null, so it would pass for a signed null. */
+const hasInfinity = (value: unknown): boolean => value === Infinity || value === -Infinity
+  || (typeof value === 'object' && value !== null && Object.values(value).some(hasInfinity));
+
 const refusal = (reason: string): CodedError => new CodedError('drill/signature', reason);
 
 function checkMlDsa({ mlDsa, ...rest }: DrillReport, keyId: string | undefined): MlDsaVerdict {
@@ -67,7 +71,7 @@ export function verifyReport(
   const identity = parseIdentityUri(uri);
   if (identity?.role !== 'control') throw refusal('its signer is not a control worker');
   const bytes = Buffer.from(signature.value, 'base64');
-  if (!verify(null, signedBytes(report), certificate.publicKey, bytes)) {
+  if (hasInfinity(report) || !verify(null, signedBytes(report), certificate.publicKey, bytes)) {
     throw refusal('it was changed after it was signed');
   }
   const { validFrom, validTo, serialNumber } = certificate;
