@@ -185,14 +185,22 @@ function* yamlTokens(text: string): Generator<CST.Token> {
   yield* parser.end();
 }
 
-/** At least one, which may be empty. Throws a SyntaxProblem. */
-export function* yamlDocuments(text: string): Generator<Document.Parsed> {
-  const composer = new Composer(yamlOptions);
+/** At least one document, with its first problems. Throws a SyntaxProblem if it is too deep. */
+export function composeYaml(
+  text: string, options: ConstructorParameters<typeof Composer>[0],
+): Iterable<Document.Parsed> {
+  const composer = new Composer(options);
   // The library has no option for this, and a million errors with their stacks take a gigabyte.
   const report = composer['onError'] as (...problem: unknown[]) => void;
-  let problemsLeft = 100;
-  composer['onError'] = (...problem: unknown[]) => (problemsLeft -= 1) >= 0 && report(...problem);
-  for (const document of composer.compose(yamlTokens(text), true, text.length)) {
+  const left = { errors: 100, warnings: 100 };
+  composer['onError'] = (source: unknown, code: unknown, message: unknown, isWarning?: boolean) =>
+    (left[isWarning ? 'warnings' : 'errors'] -= 1) >= 0 && report(source, code, message, isWarning);
+  return composer.compose(yamlTokens(text), true, text.length);
+}
+
+/** At least one, which may be empty. Throws a SyntaxProblem. */
+export function* yamlDocuments(text: string): Generator<Document.Parsed> {
+  for (const document of composeYaml(text, yamlOptions)) {
     checkYaml(document);
     yield document;
   }
@@ -273,7 +281,7 @@ export function parseInputText(given: string, file: string): unknown {
       const hint = pasteHint(text.split('\n')[line - 1] ?? '');
       throw invalid(file, `line ${line}: ${error.message}${hint}`);
     }
-    throw invalid(file, `not YAML or JSON: ${(error as Error).message.split('\n')[0]}`);
+    throw invalid(file, `not YAML or JSON: ${(error as Error).message.split('\n')[0]}`, error);
   }
   if (value === null) throw invalid(file, 'the file is empty');
   // Aliases add levels that the text does not show.

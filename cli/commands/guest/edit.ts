@@ -1,6 +1,6 @@
 /** `novacron vm edit`, `resize`, `history`, `reboot`, `reset` and `logs`. */
 import { stripVTControlCharacters } from 'node:util';
-import { parse, parseDocument, stringify } from 'yaml';
+import { stringify } from 'yaml';
 import type { InputOf } from '../../../client/definition.ts';
 import { specRules, valueWarnings } from '../../../client/input/value-warnings.ts';
 import { editVm, getVmLogs, listSpecVersions, rebootVm } from '../../../client/operations/vms.ts';
@@ -9,25 +9,12 @@ import { CodedError } from '../../../contracts/failures.ts';
 import type { SpecVersion } from '../../../contracts/guest/spec-versions.ts';
 import { formatBytes } from '../../../contracts/units.ts';
 import type { VmLogs } from '../../../contracts/vm-lifecycle.ts';
-import { expandedBytes } from '../../../lib/input-file.ts';
 import type { Context } from '../../context.ts';
 import { exitCodes } from '../../exit-codes.ts';
 import { withField } from '../../offer.ts';
 import { table, type CommandResult } from '../../output.ts';
+import { changeOf } from './change-text.ts';
 import { followStep } from './lifecycle.ts';
-
-/** `FIELD=VALUE`. Lists and groups are YAML; an empty value removes the field. */
-function changeOf(text: string): [string, unknown] {
-  const [, path, value = ''] = /^([^=]+)=(.*)$/s.exec(text) ?? [];
-  try {
-    if (path === undefined) throw new Error('write FIELD=VALUE, e.g. memory=4G');
-    if (!/^([[{]|(true|false|null|)$)/.test(value)) return [path, value];
-    expandedBytes(parseDocument(value).contents);
-    return [path, parse(value)];
-  } catch (error) {
-    throw new CodedError('input/invalid', `${text}: ${(error as Error).message.split('\n')[0]}`);
-  }
-}
 
 function logs(found: VmLogs, vm: string, isQemu: boolean): CommandResult {
   const text = stripVTControlCharacters(isQemu ? found.qemu : found.console);
@@ -51,7 +38,7 @@ export function addEditCommands(context: Context): void {
   const edit = async (input: InputOf<typeof editVm>): Promise<CommandResult> =>
     followStep(context, await editVm.run(context, input));
   offerWith(editVm, (input, { words }: { words: string[] }) => {
-    const changes = Object.fromEntries(words.map(changeOf));
+    const changes = Object.fromEntries(words.map((word) => changeOf(word, context.warn)));
     context.warn?.(valueWarnings(changes, specRules));
     return edit({ ...input, changes });
   }).description('change its spec, e.g. memory=4G (docs/guides/change-vms.md)');
