@@ -83,7 +83,8 @@ async function addFile(file: TextFile, budget: Budget, into: Parsed): Promise<vo
       await nextTurn();
     }
   } catch (error) {
-    const problem = error instanceof RangeError ? new SyntaxProblem(tooDeep, 0) : error;
+    const isOverflow = error instanceof RangeError && error.message.includes('call stack');
+    const problem = isOverflow ? new SyntaxProblem(tooDeep, 0) : error;
     if (!(problem instanceof SyntaxProblem)) throw error;
     const place = placeOf(problem.offset);
     const hint = pasteHint(text.split('\n', place.line).at(-1) ?? '');

@@ -48,7 +48,7 @@ export class LibvirtDomain {
 
   /** Parses the `Key: value` lines of a command. */
   async #facts(...words: string[]): Promise<Record<string, string | undefined>> {
-    const lines = (await this.virsh(words)).matchAll(/^([^:\n]+): +(.*)$/gm);
+    const lines = (await this.virsh(words)).matchAll(/^([\w -]+): +(.*)$/gm);
     return Object.fromEntries([...lines].map(([, key, value]) => [key, value]));
   }
 

@@ -46,7 +46,7 @@ async function walk(path: string, visit: Visit): Promise<void> {
     }
   } catch (error) {
     if (error instanceof CodedError || (error as Error).name === 'AbortError') throw error;
-    throw unreadable(`the archive is cut off or damaged: ${(error as Error).message}`);
+    throw unreadable(`the archive is cut off or damaged: ${(error as Error).message}`, error);
   } finally {
     input.destroy();
   }

@@ -115,7 +115,8 @@ export async function unpackFolder(
   });
   await pipeline(Readable.from(archive), entries).catch((error: unknown) => {
     if (!(error instanceof Error) || error instanceof CodedError || 'syscall' in error) throw error;
-    throw new CodedError('files/unreadable', `the folder's archive is invalid: ${error.message}`);
+    throw new CodedError(
+      'files/unreadable', `the folder's archive is invalid: ${error.message}`, error);
   }).finally(() => adding);
   await unpacker.leave();
   return unpacker.omissions;

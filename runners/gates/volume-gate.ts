@@ -52,9 +52,13 @@ export async function askVolumeGate(
     const { message } = error as Error;
     throw new CodedError('preflight/volume', `${where}: ${message}`, error);
   });
-  const [kind, gate, ...why] = line.split(' ');
-  if (kind === 'ok') return Number(gate);
-  const detail = `${where}: ${why.join(' ')}`;
+  return epochInAnswer(line, where);
+}
+
+export function epochInAnswer(line: string, where: string): number {
+  const [kind, gate = '', ...why] = line.split(' ');
+  if (kind === 'ok' && /^\d{1,20}$/.test(gate)) return Number(gate);
+  const detail = `${where}: ${kind === 'ok' ? 'its answer has no epoch' : why.join(' ')}`;
   throw new CodedError(kind === 'refused' ? 'ownership/refused' : 'preflight/volume', detail);
 }
 

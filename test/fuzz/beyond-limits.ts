@@ -2,15 +2,17 @@
 import { truncateSync } from 'node:fs';
 import { connect } from 'node:net';
 import { Readable } from 'node:stream';
+import { gzipSync } from 'node:zlib';
 import { fileWith, serve, serveHttp, tarOf } from './target.ts';
+import { folderOf } from './targets/clouds.ts';
 import { staging } from './targets/imports.ts';
 import { targets } from './targets/index.ts';
 
 type Try = () => Promise<unknown>;
 const mib = 1 << 20;
 
-const endless = (fill: string): Readable => Readable.from((function* () {
-  for (;;) yield Buffer.alloc(64 << 10, fill, 'latin1');
+const endless = (fill: string, chunkBytes = 64 << 10): Readable => Readable.from((function* () {
+  for (;;) yield Buffer.alloc(chunkBytes, fill, 'latin1');
 })());
 const endlessSocket = (fill: string): Promise<string> => serve('endless', (socket) => endless(fill).pipe(socket));
 
@@ -38,6 +40,17 @@ const aliasBomb = (): string => `a0: &a0 [x]\n${lines(30, (at) => `a${at + 1}: &
 const nested = (depth: number, inner = ''): string => '['.repeat(depth) + inner + ']'.repeat(depth);
 const tooDeep = /input\/invalid.*more than 100 levels/;
 
+/** 2 GiB once expanded. */
+const gzipBomb = (): Buffer => Buffer.concat(Array<Buffer>(2_048).fill(gzipSync(Buffer.alloc(mib, ' '))));
+
+/** A migration's peer that repeats a message and reads nothing. */
+const flood = (message: object): Try => async () => {
+  const { PeerLink } = await import('../../runners/host/migration/peer-link.ts');
+  const frames = Buffer.concat(Array<Buffer>(1_000).fill((await import('../../lib/rpc/frames.ts')).encodeFrame(message)));
+  const path = await serve('flood', (socket) => endless(frames.toString('latin1'), frames.length).pipe(socket.pause()));
+  throw await new PeerLink(connect(path) as never).gone;
+};
+
 /** By name: the refusal, and what provokes it. */
 export const beyondLimits: Readonly<Record<string, readonly [RegExp, Try]>> = {
   'a huge spec': [/input\/invalid.*262144 bytes/, async () =>
@@ -50,6 +63,8 @@ export const beyondLimits: Readonly<Record<string, readonly [RegExp, Try]>> = {
   'a spec with a merge bomb': [/input\/invalid.*4 MiB/, give('spec-file', () =>
     `a0: &a0 {}\n${lines(30, (at) => `a${at + 1}: &a${at + 1} {<<: [${`*a${at},`.repeat(9)}]}`)}`)],
   'a spec with a bomb of empty lists': [/input\/invalid.*4 MiB/, give('spec-file', () => aliasBomb().replace('[x]', '[]'))],
+  'a deep value of an edit': [tooDeep, give('vm-edit', () => `names=${nested(60_000)}`)],
+  'an edit with an alias bomb': [/input\/invalid.*4 MiB/, give('vm-edit', () => `names={${aliasBomb().replaceAll('\n', ', ')}}`)],
   'too much to apply': [/input\/invalid.*16 MiB/, apply(() => '\n'.repeat(17 * mib))],
   'a long document': [/input\/invalid.*1 MiB/, apply(() => '- a\n'.repeat(3 * mib))],
   'a deep document': [tooDeep, apply(() => '['.repeat(mib))],
@@ -109,7 +124,20 @@ export const beyondLimits: Readonly<Record<string, readonly [RegExp, Try]>> = {
     new (await import('../../runners/host/offline/nbd-writer.ts')).NbdWriter(await endlessSocket('\xff')).open()],
   'an endless frame of an offline migration': [/link\/lost.*limit \d+/, async () =>
     new (await import('../../runners/host/offline/file-link.ts')).FileLink(connect(await endlessSocket('\xff')) as never).next()],
-  // These two have no code: a peer loses its connection, and Temporal fails the task.
+  'a long answer of guestfish': [/files\/helper.*8388608 bytes/, give('guestfish', () => `list-devices>${'a\n'.repeat(5 * mib)}`)],
+  'a list of pieces that expands': [/cloud\/unknown-outcome.*256 MiB/, async () =>
+    (await import('../../cloud-adapters/gcp/manifest.ts')).readManifest(folderOf(gzipBomb()), 'a')],
+  'an export that claims a huge index': [/cloud\/unknown-outcome.*256 MiB/, give('gcp-export', () => '\0\0\0\x01\0\0\0\0')],
+  // These have no code: a peer loses its connection or its call, and Temporal fails the task.
+  'endless messages of a migration': [/1000 messages/, flood({ version: 1, kind: 'stopping' })],
+  'endless pings of a migration': [/1048576 bytes unread/, flood({ version: 1, kind: 'ping', sentMs: 0 })],
+  'an endless call to Temporal': [/8388608 bytes/, async () =>
+    (await import('../../infra/temporal/host-proxy.ts')).readMessage(endless('\0'))],
+  'a call to Temporal that expands': [/8388608 bytes/, give('temporal-front', async () =>
+    Buffer.concat([Buffer.of(0, 1, 0, 0, 0, 0), gzipBomb()]))],
+  // A heartbeat whose details are 6 MiB of empty payloads.
+  'a call to Temporal of many fields': [/100000 fields/, give('temporal-front', async () =>
+    Buffer.concat([Buffer.alloc(6), Buffer.from('1280808003', 'hex'), Buffer.alloc(6 * mib, '0a00', 'hex')]))],
   'an endless control frame': [/FrameError.*limit 262144/, async () =>
     (await import('../../lib/rpc/exchange.ts')).readMessage(connect(await endlessSocket('\xff')))],
   'a payload that claims to expand': [/ValueError.*limit 33554432/, give('payload', () => `\x01\x01${'~'.repeat(40)}`)],

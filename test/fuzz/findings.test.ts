@@ -19,6 +19,9 @@ it.each([
   ['proxmox', [`${run('\n')}a`, `cores: 1${run(' ')}a`, `cores:${run(' ')}a\u2028a`]],
   ['ovf', [`<Envelope><Section type="${run('a')}"/></Envelope>`, `<a></${run('b')}>`]],
   ['trace-csv', [`a${' '.repeat(99_000)}a\n0 ${'1'.repeat(99_000)}a\n`.repeat(5)]],
+  ['gcp-export', ['\0', '\0'.repeat(8), '[', '[null]', '[[0,0,-23,""]]', '[[0,0,11,""]]', '[[0,1,10,""]]']],
+  ['gcp-manifest', ['stored [', 'stored a', 'manifest {}', 'manifest [[0]]', 'page ["manifests/w-1"]', 'page ["pieces/w/1e99.0"]']],
+  ['short-texts', ['volumeGate ok', 'volumeGate ok a']],
 ])('%s refuses what it once failed on', async (name, inputs) => {
   const parser = await targets[name]!();
   for (const input of inputs) expect(await outcomeOf(parser, Buffer.from(input))).not.toBe('accepted');
@@ -26,7 +29,7 @@ it.each([
 
 it.each([
   'a huge OVF manifest', 'XML of many elements', 'XML of many namespaces',
-  'deep workflow input', 'an endless NBD reply',
+  'deep workflow input', 'an endless NBD reply', 'a call to Temporal of many fields',
 ])('refuses %s', async (name) => {
   const [refusal, provoke] = beyondLimits[name]!;
   await expect(provoke()).rejects.toThrow(refusal);
@@ -38,8 +41,23 @@ it('reads an OVF with a long text that its patterns partly match', async () => {
   expect([text.length > 1e6, await outcomeOf(parser, Buffer.from(text))]).toEqual([true, 'accepted']);
 });
 
+it('reads output of virsh that its patterns partly match', async () => {
+  const parser = await targets['virsh']!();
+  for (const input of [
+    `domstate ${run(' (')}`, `domstats block.0.name=sda\nblock.0.capacity=1${run('\n')}`, `domjobinfo Operation:${run(' ')}`,
+    `dominfo ${run('\r')}`, `checkpoint <disk name=${run("'")}`,
+  ]) expect(await outcomeOf(parser, Buffer.from(input))).toBe('accepted');
+});
+
+it('refuses a drill report with an infinite number in place of a signed null', async () => {
+  const parser = await targets['drill-report']!();
+  const forged = String(parser.seeds[1]).replace(/: ?null/, ':1e999');
+  expect(await outcomeOf(parser, Buffer.from(forged))).toBe('it was changed after it was signed');
+});
+
 it('takes no accident for a refusal', async () => {
   for (const parse of [(input: Buffer) => input.readUInt32BE(), () => Array.from({ length: 2 ** 32 }),
+    () => Promise.reject(new CodedError('input/invalid', '', new Error('', { cause: new TypeError() }))),
     () => Promise.reject(new CodedError('internal', ''))]) {
     await expect(outcomeOf({ seeds: [], parse, refusal: RangeError }, Buffer.of())).rejects.toThrow();
   }

@@ -9,13 +9,15 @@ import { pack, type Header } from 'tar-stream';
 import { buffer } from 'node:stream/consumers';
 import { CodedError } from '../../contracts/failures.ts';
 
+type ErrorClass = new (...args: never[]) => Error;
+
 export interface Parser {
   /** Valid inputs. An object stands for its JSON. */
   readonly seeds: readonly (Buffer | string | object)[];
   /** Refuses with a coded failure, null or false. */
   readonly parse: (input: Buffer) => unknown;
   /** Another documented way to refuse, to which every caller gives a code. */
-  readonly refusal?: new (...args: never[]) => Error;
+  readonly refusal?: ErrorClass | readonly ErrorClass[];
 }
 
 /** Imports its own part of the product, because loading all of it would take much of a turn. */
@@ -25,16 +27,26 @@ export type Targets = Readonly<Record<string, Target>>;
 export const seedsOf = ({ seeds }: Parser): Buffer[] => seeds.map((seed) =>
   (Buffer.isBuffer(seed) ? seed : Buffer.from(typeof seed === 'string' ? seed : JSON.stringify(seed))));
 
+/** Node reports these faults of an input with the classes of programming errors. */
+const inputFaults = ['ERR_ENCODING_INVALID_ENCODED_DATA', 'ERR_BUFFER_TOO_LARGE', 'ERR_INVALID_URL'];
+
+/** Our parsers of quantities refuse with a RangeError, but Node and V8 throw them too. */
+function isAccident(error: NodeJS.ErrnoException): boolean {
+  if (inputFaults.includes(error.code ?? '')) return false;
+  return error instanceof TypeError || error instanceof ReferenceError || (error instanceof RangeError
+    && ('code' in error || /^(Maximum call stack|Invalid (\w+ length|time value)|Array buffer)/.test(error.message)));
+}
+
 /** Returns `accepted` or the words of a refusal, and throws anything else. */
 export async function outcomeOf({ parse, refusal }: Parser, input: Buffer): Promise<string> {
   try {
     const result = await parse(input);
     return result === null || result === false ? 'refused' : 'accepted';
   } catch (error) {
+    // Some readers turn every exception into a refusal.
+    for (let link = error; link instanceof Error; link = link.cause) if (isAccident(link)) throw link;
     if (error instanceof CodedError && error.code !== 'internal') return error.detail;
-    // Node and V8 throw RangeErrors too.
-    if (error instanceof Error && error.constructor === refusal && !('code' in error)
-      && !/^(Maximum call stack|Invalid \w+ length|Array buffer)/.test(error.message)) return error.message;
+    if (error instanceof Error && [refusal].flat().includes(error.constructor as ErrorClass) && !('code' in error)) return error.message;
     throw error;
   }
 }

@@ -2,8 +2,9 @@
 import type { Amounts } from '../../contracts/api/project.ts';
 import { openNetwork, type ProjectNetwork } from '../../contracts/firewall/rules.ts';
 import { networkText } from '../../contracts/firewall/wording.ts';
-import { gib, parseBytes } from '../../contracts/units.ts';
+import { gib } from '../../contracts/units.ts';
 import { endedMs, slowMs, url } from '../api.ts';
+import { readCount, readSize } from '../form-text.ts';
 import { sizeText } from '../format.ts';
 import { useMay, useRead, type Item } from '../operations.ts';
 import { Check, Field, refuseTaken, type Fields } from '../parts/actions.tsx';
@@ -12,16 +13,6 @@ import { Card, Empty, Facts, Heading, Loaded, withCode } from '../parts/layout.t
 import { OperationAction, OperationFields } from '../parts/operation-form.tsx';
 
 type Project = Item<'listProjects'>;
-
-function readCount(text: string): number {
-  if (/^\d+$/.test(text)) return Number(text);
-  throw new Error(`"${text}" is not a whole number`);
-}
-
-function readSize(text: string): number {
-  if (/\D$/.test(text)) return parseBytes(text);
-  throw new Error(`Write ${text} with its unit, such as ${text}G`);
-}
 
 const count = { read: readCount, shown: String, exact: String };
 const size = {

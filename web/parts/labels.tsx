@@ -1,19 +1,11 @@
 /** The labels of a VM or a host, and the form that changes them. */
 import { useState } from 'preact/hooks';
+import { readLabels, type Labels } from '../form-text.ts';
 import { Field, type Fields } from './actions.tsx';
 import { OperationAction } from './operation-form.tsx';
 
-type Labels = Readonly<Record<string, string>>;
-
 export const labelsText = (labels: Labels = {}): string =>
   Object.entries(labels).map(([key, value]) => `${key}=${value}`).join(' ');
-
-export const readLabels = (text = ''): Labels =>
-  Object.fromEntries(text.split(/[\s,]+/).filter(Boolean).map((pair) => {
-    const [, key, value] = /^([^=]+)=(.+)$/.exec(pair) ?? [];
-    if (key === undefined) throw new Error(`Write ${pair} as key=value, such as tier=db`);
-    return [key, value!];
-  }));
 
 export const LabelsField = ({ value }: { value?: string }) =>
   <Field label="Labels" name="labels" value={value} help="Such as tier=db team=shop" />;

@@ -3,6 +3,7 @@ import { createContext, type ComponentChildren } from 'preact';
 import { useContext, useState } from 'preact/hooks';
 import type { FormField } from '../../contracts/api/catalog.ts';
 import type { CreateProgress } from '../../contracts/vm-lifecycle.ts';
+import { readers } from '../form-text.ts';
 import { sentenceText } from '../format.ts';
 import { call, entryOf, perform, useMay, type Answer, type Id, type Input } from '../operations.ts';
 import type { Operation } from '../resources.ts';
@@ -41,12 +42,6 @@ export const OperationFields = <One extends Id>({ id, ask }: { id: One; ask: Que
 );
 
 const inPath: FormField = { kind: 'text', isRequired: true };
-
-/** Text that is no number is sent as it is, so that the server names the mistake. */
-const readers: Record<FormField['kind'], (text: string) => unknown> = {
-  text: (text) => text, switch: () => true, list: (text) => text.split(/[\s,]+/).filter(Boolean),
-  number: (text) => (Number.isFinite(Number(text)) ? Number(text) : text),
-};
 
 /** A form's fields in the operation's types. Those that it does not define are left out. */
 export function inputOf<One extends Id>(id: One, form: Fields, asked: object = {}): Input<One> {

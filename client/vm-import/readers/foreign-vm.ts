@@ -106,7 +106,8 @@ export class ForeignVm {
   }
 }
 
-export const unreadable = (problem: string): CodedError => new CodedError('input/invalid', problem);
+export const unreadable = (problem: string, cause?: unknown): CodedError =>
+  new CodedError('input/invalid', problem, cause);
 
 /** Parses a whole number of the description; undefined for absent text. */
 export function wholeNumber(text: string | undefined, what: string): number | undefined {

@@ -145,7 +145,8 @@ export async function readBackupFile(
   for (const step of [taken, read]) {
     if (step.status === 'fulfilled') continue;
     const error = (refusal ?? step.reason) as Error;
-    throw error instanceof CodedError || 'syscall' in error ? error : damaged(path, error.message);
+    throw error instanceof CodedError || 'syscall' in error ? error
+      : damaged(path, error.message, error);
   }
   const { data } = manifestSchema.safeParse(manifest);
   if (data !== undefined && isDeepStrictEqual(data.files, found)) return data;

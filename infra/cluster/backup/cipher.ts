@@ -51,8 +51,8 @@ export async function* encrypt(plain: AsyncIterable<Buffer>, key: Buffer): Async
   }
 }
 
-export const damaged = (path: string, why: string): CodedError =>
-  new CodedError('backup/damaged', `${path}: ${why}`);
+export const damaged = (path: string, why: string, cause?: unknown): CodedError =>
+  new CodedError('backup/damaged', `${path}: ${why}`, cause);
 
 function checkHead(path: string, head: string, key: Buffer): void {
   const [, keyId] = headPattern.exec(head) ?? [];

@@ -37,7 +37,7 @@ const progress = applyReport.shape.changes.element
   });
 type Progress = z.infer<typeof progress>;
 
-function readResume(text: string | undefined): Map<string, Progress> {
+export function readResume(text: string | undefined): Map<string, Progress> {
   try {
     return new Map(text === undefined ? [] : z.array(z.tuple([z.string(), progress]))
       .parse(JSON.parse(Buffer.from(text, 'base64url').toString())));

@@ -59,7 +59,7 @@ export class Checkpoints {
     try {
       const [, xml = ''] = await libvirt.script([await this.#define({ name, targets }),
         ['checkpoint-dumpxml', uuid, name, '--size', '--no-domain'], this.#undefine(name)]);
-      return new Map([...xml.matchAll(/<disk name='(.*?)'.* size='(\d+)'/g)]
+      return new Map([...xml.matchAll(/<disk name='([^'<]*)'[^<]* size='(\d+)'/g)]
         .map(([, target = '', size]) => [target, Number(size)]));
     } catch (error) {
       const target = isRefusal(error, broken) ? broken.exec(String(error))?.[1] : undefined;

@@ -60,7 +60,7 @@ export function trackingOf(disk: DomainDisk, rawDisks: LibvirtResidence['rawDisk
 
 /** The fields of `domstats --block`, by target. */
 function blockFacts(stats: string): Map<string | undefined, Record<string, string | undefined>> {
-  const fields = [...stats.matchAll(/^\s*block\.(\d+)\.([\w.]+)=(.*)$/gm)];
+  const fields = [...stats.matchAll(/^[ \t]*block\.(\d+)\.([\w.]+)=(.*)$/gm)];
   return new Map([...Map.groupBy(fields, ([, index]) => index).values()].map((lines) => {
     const facts = Object.fromEntries(lines.map(([, , key = '', value]) => [key, value]));
     return [facts['name'], facts];
@@ -142,7 +142,7 @@ async function processOf(libvirt: Libvirt, domain: Part, jobInfo: string) {
     .catch(() => { throw startsOrStops(); });
   const blockJob = domain.descendants('mirror').length > 0 ? 'block copy or commit' : null;
   const job = /^Job type: +None/m.test(jobInfo) ? blockJob
-    : /^Operation: +(.*\S)/m.exec(jobInfo)?.[1] ?? 'unknown';
+    : /^Operation: +(\S.*)/m.exec(jobInfo)?.[1]?.trimEnd() ?? 'unknown';
   return { id: `${number}:${ino}:${mtimeNs}`, directory, job };
 }
 

@@ -47,7 +47,7 @@ export const refusalOf = (errors: readonly string[]): CodedError =>
 
 /** Parses the output of `domstate --reason`. */
 export function stateOf(text: string): DomainState {
-  const [, state = 'unknown', reason = 'unknown'] = /^(.+) \((.+)\)$/m.exec(text) ?? [];
+  const [, state = 'unknown', reason = 'unknown'] = /^(.{1,100}) \((.{1,100})\)$/m.exec(text) ?? [];
   return { state, reason };
 }
 

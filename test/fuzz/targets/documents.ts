@@ -88,4 +88,44 @@ export const documentTargets: Targets = {
       } as never, 1 << 20),
     };
   },
+  'vm-edit': async () => {
+    const { changeOf } = await import('../../../cli/commands/guest/change-text.ts');
+    const { specRules, valueWarnings } = await import('../../../client/input/value-warnings.ts');
+    const { editedRequest, specChanges } = await import('../../../contracts/guest/edit.ts');
+    const spec = JSON.parse(String(sample('spec-good.json'))) as never;
+    return {
+      // No argument can hold a zero byte, so it separates them.
+      seeds: ['memory=4G\0vcpuCount=2\0guestAgent=true', 'disks.data.size=+1G\0nics.eth0=', 'boot.order=[data]',
+        'disks.logs={size: 1G, limits: {iops: 5}}', 'cpuTopology={cores: &n 2, "threads": *n}', 'names=[!!str a.example.net]'],
+      parse(input) {
+        const changes = Object.fromEntries(String(input).split('\0').map((word) => changeOf(word)));
+        valueWarnings(changes, specRules);
+        return specChanges.safeParse(changes).success && editedRequest(spec, changes);
+      },
+    };
+  },
+  'api-values': async () => {
+    const { isTooDeep } = await import('../../../contracts/input/nesting.ts');
+    const { auditedChanges, auditedInput } = await import('../../../contracts/api/audit.ts');
+    const { applyCodec, codecBody } = await import('../../../lib/codec/remote-codec.ts');
+    const { createPayloadCodec } = await import('../../../lib/codec/payload-codec.ts');
+    const { readResume } = await import('../../../runners/api/apply/round.ts');
+    const { bounded } = await import('../../../runners/api/assistants/answer.ts');
+    const key = { id: 'k', key: Buffer.alloc(32) };
+    const codec = createPayloadCodec({ newest: () => key, byId: () => key });
+    const request = { spec: { name: 'a' }, url: 'https://a:b@example.net/?key=c', words: ['token=a'], changes: { a: { b: [1] } }, atMs: 1 };
+    const plain = { payloads: [{ metadata: { encoding: 'YQ==' }, data: 'YQ==' }] };
+    const inBody = (read: (value: object) => unknown) => (value: unknown) =>
+      value instanceof Object && !isTooDeep(value, 16) && read(value);
+    return valueParsers({
+      audited: [inBody((value) => [auditedInput(value), auditedChanges(request, value)]), request],
+      assistant: [inBody(bounded), request],
+      resume: [inBody((value) => readResume(Buffer.from(JSON.stringify(value)).toString('base64url'))),
+        [['VM/db', { action: 'create', state: 'failed', reason: 'a', started: ['a'] }]]],
+      codec: [(value) => {
+        const { data } = codecBody.safeParse(value);
+        return data !== undefined && Promise.all([applyCodec(codec, 'encode', data), applyCodec(codec, 'decode', data)]);
+      }, plain, await applyCodec(codec, 'encode', plain)],
+    });
+  },
 };

@@ -1,12 +1,17 @@
 /** Every TypeScript target; docs/testing/fuzzing.md lists them. */
 import type { Targets } from '../target.ts';
+import { cloudTargets } from './clouds.ts';
 import { documentTargets } from './documents.ts';
 import { guestTargets } from './guests.ts';
 import { importTargets } from './imports.ts';
 import { peerTargets } from './peers.ts';
+import { programTargets } from './programs.ts';
+import { serviceTargets } from './services.ts';
+import { signedTargets } from './signed.ts';
 import { storedTargets } from './stored.ts';
 import { valueTargets } from './values.ts';
 
 export const targets: Targets = {
   ...importTargets, ...documentTargets, ...valueTargets, ...guestTargets, ...peerTargets, ...storedTargets,
+  ...signedTargets, ...serviceTargets, ...programTargets, ...cloudTargets,
 };

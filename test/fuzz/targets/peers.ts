@@ -1,7 +1,10 @@
 /** What hosts, ledgers and sites say to each other. */
+import assert from 'node:assert/strict';
 import { generateKeyPairSync } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { connect } from 'node:net';
+import { Readable } from 'node:stream';
+import { gzipSync } from 'node:zlib';
 import type { z } from 'zod';
 import { serve, valueParsers, type Targets } from '../target.ts';
 
@@ -88,6 +91,39 @@ export const peerTargets: Targets = {
         const writer = new NbdWriter(path);
         await writer.open().then(() => writer.write(0, Buffer.of(1))).then(() => writer.drain())
           .finally(() => writer.close());
+      },
+    };
+  },
+  'temporal-front': async () => {
+    const { frame, readMessage } = await import('../../../infra/temporal/host-proxy.ts');
+    const { hostRights } = await import('../../../infra/temporal/host-rights.ts');
+    const api = (await import('@temporalio/proto')).default.temporal.api.workflowservice.v1 as Record<string, any>;
+    const rightOf = (method: string) => hostRights.get(`/temporal.api.workflowservice.v1.WorkflowService/${method}`)!;
+    const [caller, task] = [{ host: 'h1' as never, key: Buffer.alloc(32) }, api['PollActivityTaskQueueResponse']];
+    const { taskToken } = task.decode(
+      rightOf('PollActivityTaskQueue').response!(task.encode({ taskToken: Buffer.from('own') }).finish(), caller));
+    const details = { payloads: [{ metadata: { encoding: Buffer.from('a') }, data: Buffer.from('b') }] };
+    const calls = Object.entries({
+      RecordActivityTaskHeartbeat: { taskToken, details }, RespondActivityTaskCanceled: { taskToken, details },
+      RespondActivityTaskCompleted: { taskToken, result: details },
+      RespondActivityTaskFailed: { taskToken, failure: { message: 'a', cause: { applicationFailureInfo: { details } } } },
+      PollActivityTaskQueue: { namespace: 'a', taskQueue: { name: 'host-h1', kind: 1 } }, ShutdownWorker: { taskQueue: 'host-h1' },
+    }).map(([method, seed]) => ({ right: rightOf(method), type: api[`${method}Request`], seed }));
+    return {
+      // The first byte chooses the method. The classes are those of protobufjs.
+      refusal: [Error, RangeError],
+      seeds: calls.flatMap(({ type, seed }, at) => {
+        const message = type.encode(seed).finish() as Buffer;
+        return [frame(message), frame(gzipSync(message)).fill(1, 0, 1)].map((one) => Buffer.concat([Buffer.of(at), one]));
+      }),
+      async parse(input) {
+        const { right, type } = calls[(input[0] ?? 0) % calls.length]!;
+        const passed = await readMessage(Readable.from([input.subarray(1, 4), input.subarray(4)]))
+          .then((message) => message && right.request(message, caller))
+          .catch((error: NodeJS.ErrnoException) => (/^(Z|ERR_ENCODING)_/.test(error.code ?? '') ? null : Promise.reject(error)));
+        if (passed === null) return false;
+        const { taskToken: token, taskQueue } = type.decode(passed);
+        return assert(token ? String(token) === 'own' : (taskQueue.name ?? taskQueue) === 'host-h1', "another host's call is passed on");
       },
     };
   },

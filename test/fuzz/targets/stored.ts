@@ -1,45 +1,12 @@
 /** Files of our own formats, which users bring back from elsewhere. */
-import { generateKeyPairSync, X509Certificate } from 'node:crypto';
-import { readFileSync } from 'node:fs';
 import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { zstdCompressSync, zstdDecompressSync } from 'node:zlib';
-import { fileWith, scratchPath, withTarChecksums, type Targets } from '../target.ts';
+import { fileWith, withTarChecksums, type Targets } from '../target.ts';
 
-const released = (name: string): Buffer => readFileSync(new URL(`../../compat/0.2.0/${name}`, import.meta.url));
 const key = Buffer.alloc(32, 1);
 
 export const storedTargets: Targets = {
-  'audit-log': async () => {
-    const { MerkleTree, openCheckpoint, signCheckpoint, verifierKeyOf } = await import('../../../lib/audit/checkpoint.ts');
-    const { linesOfFile, verifyLines } = await import('../../../lib/audit/verify.ts');
-    const { readStart } = await import('../../../lib/audit/segments.ts');
-    const [tree, { privateKey }] = [new MerkleTree(), generateKeyPairSync('ed25519')];
-    tree.add(Buffer.from('{}'));
-    return {
-      seeds: [[signCheckpoint(tree, privateKey), verifierKeyOf(privateKey), JSON.stringify(tree.start()), '{"a":1}\n{}\n'].join('|')],
-      parse(input) {
-        const [note = '', verifier = '', start = '', log = ''] = String(input).split('|');
-        fileWith(start, 'start');
-        return verifyLines(linesOfFile(fileWith(log)), [openCheckpoint(note, verifier)], { start: readStart(scratchPath('')) });
-      },
-    };
-  },
-  'drill-report': async () => {
-    const { verifyReportFile } = await import('../../../lib/drill/report-files.ts');
-    const { embeddedReport } = await import('../../../lib/drill/report-page.ts');
-    const [page, root] = [String(released('drill-report.html')), new X509Certificate(released('drill-authority.crt'))];
-    return { seeds: [page, embeddedReport(page)!], parse: (input) => verifyReportFile(fileWith(input), [root]) };
-  },
-  'revocations': async () => {
-    const { createAuthority } = await import('../../../lib/pki/certificates.ts');
-    const { createRevocationList, openRevocationList, packRevocations } = await import('../../../lib/pki/revocation.ts');
-    const place = { dir: scratchPath('authority'), nowMs: Date.now() };
-    const { caPath } = await createAuthority(place);
-    const path = await createRevocationList(place);
-    const list = openRevocationList({ path, caPath });
-    return { seeds: [readFileSync(path)], parse: async (input) => [await list.take(packRevocations(String(input)))] };
-  },
   'cluster-backup': async () => {
     const { packBackup, readBackupFile } = await import('../../../infra/cluster/backup/archive.ts');
     const { decrypt, encrypt } = await import('../../../infra/cluster/backup/cipher.ts');

@@ -1,4 +1,5 @@
 /** The small languages of options, names and keys. */
+import assert from 'node:assert/strict';
 import { textParsers, type Targets } from '../target.ts';
 
 const nowMs = Date.UTC(2027, 5);
@@ -65,5 +66,37 @@ export const valueTargets: Targets = {
       seeds: ['time,rate\n0,1.5\n2,NaN\n4,1e2\n', '# a\r\n"0";"1,5"\r\n3\t2 # b\r\n'],
       parse: (input) => parseTrace(String(input)), refusal: RangeError,
     };
+  },
+  'web-forms': async () => {
+    const { readCount, readers, readLabels, readSize } = await import('../../../web/form-text.ts');
+    const { matcher } = await import('../../../web/format.ts');
+    return { refusal: [Error, RangeError], ...textParsers({
+      labels: [readLabels, 'tier=db, team=a=b'],
+      count: [readCount, '12'],
+      size: [readSize, '1.5 GiB'],
+      field: [(text) => Object.values(readers).map((read) => read(text)), 'a, b c', '1.5'],
+      filter: [(text) => matcher(text, String)('db host=h1'), 'DB host=h1'],
+      row: [matcher('db host=h1', String), 'db host=h1'],
+    }) };
+  },
+  'short-texts': async () => {
+    const { readDnsServer } = await import('../../../client/dns/zones.ts');
+    const { addressOfSlot, addressRangeField } = await import('../../../contracts/pools/addresses.ts');
+    const { decimalField, scaled } = await import('../../../contracts/chargeback/money.ts');
+    const { readClusterKeys } = await import('../../../infra/cluster/backup/cluster-key.ts');
+    const { epochInAnswer } = await import('../../../runners/gates/volume-gate.ts');
+    const { csvLine } = await import('../../../lib/csv.ts');
+    return textParsers({
+      dnsServer: [(text) => readDnsServer(text, 'server'), '[2001:db8::53]:53', 'ns1.example.net'],
+      pool: [(text) => addressRangeField.safeParse(text).success && addressOfSlot(text, 2),
+        '192.0.2.10-192.0.2.29/24', '2001:db8::1-2001:db8::9/64'],
+      price: [(text) => decimalField.safeParse(text).success && scaled(text, 6), '0.004'],
+      point: [(await import('../../../contracts/recovery/restore.ts')).parsePointText, 'main/12'],
+      // A wrapped key would run the program, or ask the server, that it names.
+      clusterKey: [(text) => !text.includes('{') && readClusterKeys('input', text), '0a1B '.repeat(16)],
+      volumeGate: [(text) => assert(Number.isInteger(epochInAnswer(text, 'gate')), 'an answer without an epoch is accepted'), 'ok 7'],
+      statement: [(await import('../../../runners/group/pbft/evidence.ts')).questionOf, 'commit 1 2 a', 'view-change 1 a'],
+      cell: [(text) => csvLine([text]), '=1+"a"', '1,5e3', 'Jan 5'],
+    });
   },
 };

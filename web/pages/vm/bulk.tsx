@@ -2,11 +2,12 @@
 import type { ComponentChildren } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { failureOf, request } from '../../api.ts';
+import { readLabels } from '../../form-text.ts';
 import { countText } from '../../format.ts';
 import { perform, requestOf, useMay } from '../../operations.ts';
 import { Close, Confirmation, Dialog, useStayOpen, useSubmit } from '../../parts/actions.tsx';
 import { Meter } from '../../parts/charts.tsx';
-import { LabelsField, readLabels } from '../../parts/labels.tsx';
+import { LabelsField } from '../../parts/labels.tsx';
 import { Problem, Table } from '../../parts/layout.tsx';
 import { inputOf, OperationFields } from '../../parts/operation-form.tsx';
 import type { Failure, Vm } from '../../resources.ts';

@@ -5,6 +5,7 @@ import { firewallText } from '../../../contracts/firewall/wording.ts';
 import type { SpecChanges } from '../../../contracts/guest/edit.ts';
 import type { DiskSpec, VmSpec } from '../../../contracts/runner.ts';
 import { slowMs } from '../../api.ts';
+import { readWords } from '../../form-text.ts';
 import { sizeText, timeText } from '../../format.ts';
 import { useMay, useRead } from '../../operations.ts';
 import {
@@ -168,7 +169,7 @@ const Nics = ({ spec }: Props) => (
   </Card>
 );
 
-const wordsOf = (text?: string) => text?.split(/[\s,]+/).filter(Boolean);
+const wordsOf = (text?: string) => (text === undefined ? undefined : readWords(text));
 
 const Firewall = ({ spec, spec: { firewall } }: Props) => (
   <Card title="Firewall" aside={
