@@ -7,6 +7,7 @@
  * the sweep (workflows/migration/sweep-migrations.ts) causes one at least every minute.
  */
 import { runWorker } from '@temporalio/lambda-worker';
+import { PromiseCompletionTimeoutError, type WorkerPlugin } from '@temporalio/worker';
 import { connectTemporal } from '../../client/temporal/connection.ts';
 import { describeDeployment, makeCurrent } from '../../client/temporal/deployment.ts';
 import { standbyInvocationMs } from '../../client/serverless/layout.ts';
@@ -51,11 +52,26 @@ const version = { deploymentName: controlDeployment, buildId };
 watchForFailover({ ledger, failover: failoverBy(client), log: logger });
 checkSearchAttributes(client, logger);
 
+/** Of the current invocation; an instance has one at a time. */
+let remainingMs = (): number => 0;
+
+/** The library's own timer leaves out the seconds that connecting and making the worker take. */
+const stopInTime: WorkerPlugin = {
+  name: 'novacron.stop-in-time',
+  runWorker(worker, run) {
+    const timer = setTimeout(() => {
+      if (worker.getState() === 'RUNNING') worker.shutdown();
+    }, Math.max(0, remainingMs() - shutdownBufferMs));
+    return run(worker).finally(() => clearTimeout(timer));
+  },
+};
+
 const work = runWorker(
   version,
   (lambda) => {
     Object.assign(lambda.workerOptions, parts, {
       shutdownGraceTime: graceMs, maxConcurrentActivityTaskExecutions: activitySlots,
+      plugins: [stopInTime],
     });
     lambda.connectionOptions = connectionOptions;
     lambda.namespace = config.temporal.namespace;
@@ -80,6 +96,11 @@ export const handler: typeof work = async (event, context) => {
     rollout = null;
     logger.warn({ err: error }, 'cannot read or set the current version');
   });
-  const getRemainingTimeInMillis = () => Math.min(limitMs, context.getRemainingTimeInMillis());
-  return work(event, { ...context, getRemainingTimeInMillis });
+  remainingMs = () => Math.min(limitMs, context.getRemainingTimeInMillis());
+  try {
+    await work(event, { ...context, getRemainingTimeInMillis: remainingMs });
+  } catch (error) {
+    // This one only says that the worker has drained before the library's timer ended.
+    if (!(error instanceof PromiseCompletionTimeoutError)) throw error;
+  }
 };

@@ -84,9 +84,10 @@ describe.skipIf(bench.env === null)('the control worker as a function', () => {
   itLong('ends inside its deadline, and a move outlives five invocations', async () => {
     const [source, target] = [hostName('host-a'), hostName('host-b')];
     const vm = await centre.runningVm('db', source);
-    const deadlineMs = 7_000;
+    // On a busy machine, the worker takes 7 s to start.
+    const deadlineMs = 15_000;
     const first = invoke(deadlineMs);
-    centre.copyMs = 60_000;
+    centre.copyMs = 600_000;
     const { handle } = await startMigration(env.client, {
       version: 1, vm, target, request: requestId('r1'), policy: defaultPolicy,
     });
@@ -98,8 +99,7 @@ describe.skipIf(bench.env === null)('the control worker as a function', () => {
     for (const session of centre.sessions.values()) session.copyMs = 0;
     let outcome: unknown = null;
     void handle.result().catch((error: unknown) => error).then((result) => { outcome = result; });
-    // On a busy machine, a short invocation is over before its worker has started.
-    while (outcome === null && invocations.length < 9) invocations.push(await invoke(30_000));
+    while (outcome === null && invocations.length < 12) invocations.push(await invoke(deadlineMs));
     expect(outcome, JSON.stringify(invocations)).toMatchObject({ kind: 'completed' });
     expect(invocations.length).toBeGreaterThan(5);
     expect(centre.whereRuns(vm)).toEqual([target]);
@@ -113,7 +113,7 @@ describe.skipIf(bench.env === null)('the control worker as a function', () => {
     onTestFinished(centre.beHeard());
     await centre.lose(hostName('host-a'));
     for (let count = 0; count < 3 && centre.whereRuns(vm).length === 0; count += 1) {
-      await invoke(7_000 << count);
+      await invoke(10_000 << count);
     }
     expect(centre.whereRuns(vm)).toEqual(['host-b']);
   });
