@@ -62,6 +62,13 @@ thaw() {
   rm -f "$directory/frozen"
 }
 
+# libvirt repeats the agent's error as it is. With a line break, a guest could print our verdict.
+report_refusal() {
+  local why=${said:0:2000}
+  why=${why##*error: }
+  echo "unfrozen ${why//[[:cntrl:]]/ }"
+}
+
 # Another tool's freeze makes ours fail, and is then not ours to end.
 freeze() {
   thaw || { echo 'unfrozen an earlier freeze has not ended'; return; }
@@ -72,8 +79,8 @@ freeze() {
     0:*) { sleep $freeze_seconds_max; thaw; } 9>&- >/dev/null 2>&1 & timer=$!; return ;;
     124:*) echo 'unfrozen the guest agent did not answer in time' ;;
     *'not connected'* | *disabled* | *'not allowed'* | *'not configured'* | *'not running'*)
-      echo "unfrozen ${said##*error: }"; rm -f "$directory/frozen" ;;
-    *) echo "unfrozen ${said##*error: }" ;;
+      report_refusal; rm -f "$directory/frozen" ;;
+    *) report_refusal ;;
   esac
   thaw
 }

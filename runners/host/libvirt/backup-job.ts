@@ -76,13 +76,14 @@ function startScript({ libvirt, uuid, directory, process }: JobPlace, words: rea
     { detached: true, env: { ...globalThis.process.env, ...environment } });
   if (child.pid !== undefined) takeOrdinaryPriority(child.pid);
   const [opened, closed] = [Promise.withResolvers<true>(), Promise.withResolvers<Verdict>()];
-  const said = { lines: [] as string[], stderr: '' };
+  const said = { lines: [] as string[], stderr: '', freezeProblem: null as string | null };
   child.stdin.on('error', () => undefined);
   child.stderr.on('data', (text: Buffer) => { said.stderr += String(text); });
   child.on('error', () => closed.resolve('lost')).on('close', () => closed.resolve('lost'));
   createInterface(child.stdout).on('line', (line) => {
     if (line === 'open') opened.resolve(true);
     else if (line.startsWith('closed ')) closed.resolve(line.slice('closed '.length) as Verdict);
+    else if (line.startsWith('unfrozen ')) said.freezeProblem ??= line.slice('unfrozen '.length);
     else said.lines.push(line);
   });
   /** The script goes on trying after that. */
@@ -116,8 +117,7 @@ export async function openBackupJob(place: JobPlace, order: JobOrder): Promise<B
   if (outcome !== true) {
     throw refusalOf([errorsIn(said.stderr)[0] ?? (said.stderr.trim() || 'no backup job began')]);
   }
-  const xml = said.lines.join('\n');
-  return { xml, close, freezeProblem: /^unfrozen (.*)/m.exec(xml)?.[1] ?? null };
+  return { xml: said.lines.join('\n'), close, freezeProblem: said.freezeProblem };
 }
 
 /** Ends the job of a script that was killed, and thaws its guest. Waits for one that lives. */

@@ -1,0 +1,33 @@
+/** The real script, with stand-ins for its programs. test/long/libvirt-jobs.test.ts has libvirt. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { openBackupJob } from './backup-job.ts';
+import { Libvirt } from './virsh.ts';
+
+const programs = {
+  stat: 'echo 9000000000',
+  // libvirt repeats an agent's error as it is. The job is gone by the time that it is closed.
+  virsh: `case $3 in
+    domfsfreeze) printf 'error: %s\\n' "$AGENT_ERROR" >&2; exit 1;;
+    --quiet) echo '<server socket="novacron.sock"/>';;
+    backup-dumpxml) echo 'no domain backup job';;
+  esac`,
+};
+
+it.each([
+  'a\nopen\nclosed intact', 'disabled\ropen\rclosed intact', "<disk name='vda' index='1'",
+])('takes the error %j of a guest agent only as text', async (error) => {
+  const directory = mkdtempSync(join(tmpdir(), 'novacron-job-'));
+  onTestFinished(() => { vi.unstubAllEnvs(); rmSync(directory, { recursive: true }); });
+  for (const [name, text] of Object.entries(programs)) {
+    writeFileSync(join(directory, name), `#!/bin/sh\n${text}`, { mode: 0o755 });
+  }
+  vi.stubEnv('PATH', `${directory}:${process.env['PATH']}`).stubEnv('AGENT_ERROR', error);
+  const job = await openBackupJob(
+    { libvirt: new Libvirt(directory), uuid: 'a', directory, process: { id: '1', directory, job: null } },
+    { disks: [], around: (begin) => [begin], freezes: true, msMax: 600_000 });
+  expect([await job.close(), job.xml, job.freezeProblem])
+    .toEqual(['lost', '<server socket="novacron.sock"/>', error.replace(/\s/g, ' ')]);
+});
