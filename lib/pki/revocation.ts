@@ -179,9 +179,11 @@ export async function revokeCertificates(
     const keptUntilMs = entryRetention(issued);
     const kept = entries.filter((entry) => keptUntilMs(entry) >= nowMs);
     const known = new Set(kept.map(({ serial }) => serial));
-    // Of those that the list may have dropped before, only the newest matters: it holds the name.
-    const expired = new Set(issued.filter(({ notAfterMs }) => notAfterMs + expiredKeptMs < nowMs)
-      .map(({ serial }) => serial).filter((serial) => serial !== chosen.at(-1)!.serial));
+    // Long-expired ones stay off the list. The clock may be far ahead, so they must also have ended
+    // before the newest began. That one is always listed, because it holds a host's name.
+    const newest = issued.find(({ serial }) => serial === chosen.at(-1)!.serial);
+    const cutoffMs = Math.min(nowMs - expiredKeptMs, newest?.notBeforeMs ?? 0);
+    const expired = new Set(issued.flatMap((one) => (one.notAfterMs < cutoffMs ? one.serial : [])));
     const fresh = chosen.filter(({ serial }) => !known.has(serial) && !expired.has(serial));
     // Later than the one before, also in the same millisecond or when the clock was set back.
     await writeRevoked(dir, Math.max(nowMs, issuedAtMs + 1), [

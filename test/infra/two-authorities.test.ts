@@ -98,8 +98,20 @@ it('does not take an expired entry back from the list that the ledger still has'
   }
   expect(inForce()).toEqual(serials.slice(-2).toSorted());
   // This frees the host's name again.
-  expect(await revoke(dir, 'brief', Date.now() + 500 * dayMs)).toBe(serials.at(-1));
-  expect((await readRevocations(dir)).serials).toEqual(serials.slice(-1));
+  await revoke(dir, 'brief', Date.now() + 500 * dayMs);
+  expect((await readRevocations(dir)).entries.map(({ serial, atMs }) => [serial, atMs > Date.now() + 499 * dayMs]))
+    .toEqual(serials.slice(-2).map((serial) => [serial, true]));
+});
+
+it('revokes every valid certificate of a host while its clock is a year ahead', async () => {
+  const { one: dir, revoke, share, inForce } = await twoAuthorities();
+  const serials = [];
+  for (const nowMs of [Date.now() - 60 * dayMs, Date.now()]) {
+    serials.push((await issueCertificate({ dir, identity: asHost(hostName('twice')), addresses: [], nowMs })).serial);
+  }
+  await revoke(dir, 'twice', Date.now() + 365 * dayMs);
+  await share(dir);
+  expect(inForce()).toEqual(serials.toSorted());
 });
 
 it('lets a running authority publish its revocations and learn the other\'s', async () => {
