@@ -7,8 +7,11 @@ import { failureReport } from '../../contracts/failures.ts';
 import { vmName, type Role } from '../../contracts/identity.ts';
 import { judgeSiteDrill, type DrillReport } from '../../contracts/recovery/drill.ts';
 import { recoveryPlan } from '../../contracts/recovery/plan.ts';
+import { canonicalJson } from '../canonical-json.ts';
 import { createAuthority, issueCertificate } from '../pki/certificates.ts';
+import { readRoots } from '../pki/roots.ts';
 import { verifyReportFile, writeReportFiles } from './report-files.ts';
+import { embeddedReport } from './report-page.ts';
 import { cosignReport, signReport, verifyReport } from './signature.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'novacron-drill-'));
@@ -56,10 +59,28 @@ it('verifies both files, and shows text as text', async () => {
   expect(text.match(/<\/script>/g)).toHaveLength(1);
 });
 
+it('verifies a reformatted report, also of release 0.2.0', async () => {
+  const { json, authority } = await written('reformatted', 'control');
+  const folder = join(import.meta.dirname, '../../test/compat/0.2.0');
+  const roots = [...authority, ...readRoots(join(folder, 'drill-authority.crt'))];
+  const released = embeddedReport(readFileSync(join(folder, 'drill-report.html'), 'utf8'))!;
+  for (const text of [readFileSync(json, 'utf8'), released]) {
+    const indented = JSON.stringify(JSON.parse(text), null, '\t').replaceAll('\n', '\r\n');
+    const respelled = indented.replaceAll('/', '\\/').replace(/"endedAtMs": \d+/, '$&.0E+0');
+    for (const form of [canonicalJson(JSON.parse(text)), `\ufeff ${respelled}\n\n`]) {
+      writeFileSync(json, form);
+      expect((await verifyReportFile(json, roots)).signer).toBe('control/one');
+    }
+  }
+});
+
 it.each([
   ['json', '"outcome": "failed"', '"outcome": "passed"', 'changed after it was signed'],
   ['page', '"outcome":"failed"', '"outcome":"passed"', 'changed after it was signed'],
   ['page', '>failed</span>', '>passed</span>', 'differs from the signed report'],
+  ['json', '"outcome"', '"outcome": "passed", "outcome"', 'a key appears twice'],
+  ['json', '"report"', '"report": {}, "\\u0072eport"', 'a key appears twice'],
+  ['page', '"outcome"', '"outcome":"passed","outcome"', 'differs from the signed report'],
   ['json', '"signature"', '"other"', 'not a signed drill report'],
   ['json', 'BEGIN CERTIFICATE', 'BEGIN', 'certificate is damaged'],
 ] as const)('refuses an edited %s: %s', async (kind, from, to, reason) => {

@@ -2,6 +2,7 @@
 import type { X509Certificate } from 'node:crypto';
 import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { createScanner } from 'jsonc-parser';
 import { CodedError } from '../../contracts/failures.ts';
 import type { SignedDrillReport } from '../../contracts/recovery/drill.ts';
 import { publicFileMode, replaceFile } from '../atomic-file.ts';
@@ -57,6 +58,13 @@ export async function removeOldReports(
   }
 }
 
+function tokenCountOf(json: string): number {
+  const scanner = createScanner(json, true);
+  let count = 0;
+  for (scanner.scan(); scanner.getTokenOffset() < json.length; scanner.scan()) count += 1;
+  return count;
+}
+
 /** Verifies either file. Of a page, also the visible text. Failure: drill/signature. */
 export async function verifyReportFile(
   path: string, roots: readonly X509Certificate[], mlDsaKey?: string,
@@ -74,6 +82,11 @@ export async function verifyReportFile(
     // `verifyReport` refuses null as it does any other content.
   }
   const verified = verifyReport(value, roots, mlDsaKey);
+  // Parsing drops the first of two equal keys, which a person or another parser may believe.
+  if (!isPage && tokenCountOf(text) !== tokenCountOf(JSON.stringify(value))) {
+    throw new CodedError('drill/signature',
+      'it was changed after it was signed: a key appears twice');
+  }
   if (!isPage || reportPage(verified) === text) return verified;
   throw new CodedError('drill/signature', 'the page differs from the signed report inside it: it '
     + 'was edited, or another version of NovaCron wrote it (then verify the JSON file)');
