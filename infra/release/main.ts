@@ -15,7 +15,7 @@ import { releaseSteps } from './steps.ts';
 
 /** Twice the soak test, which is the longest step. */
 const stepMsMax = 4 * 3_600_000;
-const steps = releaseSteps(root);
+const listSteps = () => releaseSteps(root);
 
 const program = new Command('release')
   .description('Runs every check on one source, and records the results.')
@@ -27,7 +27,7 @@ const print = (json: object, lines: readonly string[]): void =>
 
 /** Returns the exit code. */
 function printStatus(): number {
-  const record = recordNow({ root, steps });
+  const record = recordNow({ root, listSteps });
   const failures = record.failures.map((one, at) => ({ number: at + 1, ...one }));
   const open = failures.filter(({ cause }) => cause === null);
   const counts = Object.fromEntries(stepStates.map((state) =>
@@ -59,7 +59,7 @@ program.command('run [steps...]', { isDefault: true })
     const interrupt = new AbortController();
     for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(name, () => interrupt.abort());
     await runRelease({
-      root, steps, only, stepMsMax, again: flags.again, jobCount: flags.jobs,
+      root, listSteps, only, stepMsMax, again: flags.again, jobCount: flags.jobs,
       signal: interrupt.signal, untilMs: Date.now() + (flags.minutes ?? Infinity) * 60_000,
       tell: (line) => void process.stderr.write(`${line}\n`),
     });
@@ -72,8 +72,8 @@ program.command('status').description('say whether this source is proven')
 
 program.command('list [steps...]').description('list the steps with their states and commands')
   .action((only: string[]) => {
-    const record = recordNow({ root, steps });
-    const rows = chosenSteps({ steps, only })
+    const record = recordNow({ root, listSteps });
+    const rows = chosenSteps({ listSteps, only })
       .map(({ name, command }) => ({ name, state: stateOf(record, name), command }));
     print({ steps: rows }, rows.map((row) => tableRow(Object.values(row), { widths: [44, 12] })));
   });

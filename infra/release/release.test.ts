@@ -41,9 +41,10 @@ beforeEach(() => {
 afterEach(() => rmSync(root, { recursive: true }));
 
 const step = (name: string): Step => ({ name, command: `check ${name}` });
+const recordOf = (steps: Step[]) => recordNow({ root, listSteps: () => steps });
 async function run(steps: Step[], more: Partial<ReleaseRun> = {}) {
-  await runRelease({ root, steps, only: [], again: false, jobCount: 1, untilMs: Infinity, stepMsMax: 600_000, signal: new AbortController().signal, tell() {}, ...more });
-  return recordNow({ root, steps });
+  await runRelease({ root, listSteps: () => steps, only: [], again: false, jobCount: 1, untilMs: Infinity, stepMsMax: 600_000, signal: new AbortController().signal, tell() {}, ...more });
+  return recordOf(steps);
 }
 
 it('resumes, keeps results through a change of documents, and voids them by a change of code', async () => {
@@ -54,13 +55,13 @@ it('resumes, keeps results through a change of documents, and voids them by a ch
   expect(read('build/ran')).toBe('a/1\nab\n');
   const changes = [() => {}, () => write('docs/models/A.tla', ''), () => chmodSync(join(root, 'check.sh'), 0o755), () => rmSync(join(root, 'check.sh'))];
   expect(new Set(changes.map((change) => (change(), sourceDigests(root, []).source))).size).toBe(4);
-  expect(stateOf(recordNow({ root, steps }), 'ab')).toBe('due');
+  expect(stateOf(recordOf(steps), 'ab')).toBe('due');
   await expect(run(steps, { only: ['b'] })).rejects.toThrow('no step or group is named b');
 });
 
 it('voids by a changed test only the steps that load it, and repeats those last', async () => {
   const steps = [step('any'), { ...step('a'), testFiles: ['a.test.ts'] }, { ...step('b'), testFiles: ['b.test.ts'] }, step('new')];
-  const states = () => steps.map(({ name }) => stateOf(recordNow({ root, steps }), name)).join(' ');
+  const states = () => steps.map(({ name }) => stateOf(recordOf(steps), name)).join(' ');
   await run(steps, { only: ['b', 'a', 'any'] });
   write('a.test.ts', 'changed');
   expect(states()).toBe('due due passed due');
@@ -68,6 +69,17 @@ it('voids by a changed test only the steps that load it, and repeats those last'
   expect(read('build/ran')).toBe('b\na\nany\nnew\na\n');
   write('test/support/helper.ts', 'changed');
   expect(states()).toBe('due due due due');
+});
+
+it('proves no source that has gained a test during the run', async () => {
+  const listSteps = () => [step('gate'), ...releaseSteps(root).filter(({ name }) => name === 'long/new')];
+  await run([], { listSteps, tell: () => write('test/long/new.test.ts', '') });
+  expect(read('build/ran')).toBe('gate\n');
+  expect(read('docs/measurements/release.md')).toContain('is not proven');
+});
+
+it('begins no step once the code that defines it may have changed', async () => {
+  await expect(run([step('a')], { tell: () => write('steps.ts', '') })).rejects.toThrow('changed before a began');
 });
 
 it('relies on no file importing a test', () => {
@@ -92,7 +104,7 @@ it('keeps the evidence of a failure, and takes no second try for its cause', asy
   expect(read('docs/measurements/release.md')).toContain('| a \\| b | Not known. |');
   await expect(explainFailure(root, 2, 'x')).rejects.toThrow('one of the 1');
   await explainFailure(root, 1, 'The cache was cold.');
-  expect(isProven(recordNow({ root, steps }))).toBe(true);
+  expect(isProven(recordOf(steps))).toBe(true);
 });
 
 it('ends an interrupted step and leaves it due, but fails one that hangs', async () => {
@@ -118,7 +130,7 @@ it('counts no success without a result, with too few faults, or of a changing so
   const steps = [step('silent'), { ...campaign, ...step('few') }, step('edit')];
   await expect(run(steps)).rejects.toThrow('the source changed while edit ran');
   rmSync(join(root, 'new.ts'));
-  expect(steps.map(({ name }) => stateOf(recordNow({ root, steps }), name))).toEqual(['failed', 'failed', 'due']);
+  expect(steps.map(({ name }) => stateOf(recordOf(steps), name))).toEqual(['failed', 'failed', 'due']);
   const withLast = (last: object) => campaign.shortfall!([...Array(41).fill({ fault: 'oom' }), { fault: 'oom', ...last }]);
   expect([{}, { outcome: 'lab-failed' }].map(withLast)).toEqual([null, 'the lab failed in a run']);
   for (const last of [{ fault: '-' }, { took: false }, { outcome: 'not-reached' }]) expect(withLast(last)).toContain('only 41 of 42');

@@ -10,12 +10,13 @@ import { changeRecord } from './record-changes.ts';
 import { emptyRecord, readRecord, recordFile, stateOf } from './record.ts';
 import type { ReleaseRecord, Result } from './record.ts';
 import { runScript } from './script.ts';
-import { headCommit, sourceDigests } from './source.ts';
+import { commonDigest, headCommit, sourceDigests } from './source.ts';
 import type { Step } from './steps.ts';
 
 export interface ReleaseRun {
   readonly root: string;
-  readonly steps: readonly Step[];
+  /** Called for each record, because a test that is added during a run is a further step. */
+  readonly listSteps: () => readonly Step[];
   /** Names of steps or groups; none means all. */
   readonly only: readonly string[];
   /** Also runs those that have failed on this source. */
@@ -30,13 +31,17 @@ export interface ReleaseRun {
 }
 
 /** The record, as it applies to the present source. */
-export const recordNow = ({ root, steps }: Pick<ReleaseRun, 'root' | 'steps'>): ReleaseRecord => ({
-  ...readRecord(join(root, recordFile)) ?? emptyRecord,
-  ...sourceDigests(root, steps), steps: steps.map(({ name }) => name),
-});
+export function recordNow(run: Pick<ReleaseRun, 'root' | 'listSteps'>): ReleaseRecord {
+  const steps = run.listSteps();
+  return {
+    ...readRecord(join(run.root, recordFile)) ?? emptyRecord,
+    ...sourceDigests(run.root, steps), steps: steps.map(({ name }) => name),
+  };
+}
 
 /** In the order in which they are named. Failure: input/invalid. */
-export function chosenSteps({ steps, only }: Pick<ReleaseRun, 'steps' | 'only'>): Step[] {
+export function chosenSteps({ listSteps, only }: Pick<ReleaseRun, 'listSteps' | 'only'>): Step[] {
+  const steps = listSteps();
   const isIn = ({ name }: Step, group: string): boolean => `${name}/`.startsWith(join(group, '/'));
   const unknown = only.find((group) => !steps.some((step) => isIn(step, group)));
   if (unknown !== undefined) {
@@ -47,10 +52,15 @@ export function chosenSteps({ steps, only }: Pick<ReleaseRun, 'steps' | 'only'>)
   return [...new Set(only.length === 0 ? steps : named)];
 }
 
-async function runStep(run: ReleaseRun, step: Step): Promise<void> {
+/** `common` is the digest of the code from which this process has loaded the steps. */
+async function runStep(run: ReleaseRun, step: Step, common: string): Promise<void> {
   const { root, tell } = run;
   const startedAt = new Date().toISOString();
-  const source = recordNow(run).sources[step.name]!;
+  const source = recordNow(run).sources[step.name];
+  if (source === undefined || commonDigest(root) !== common) {
+    throw new CodedError('input/invalid',
+      `the source changed before ${step.name} began; see \`git status\`, and start again`);
+  }
   const attempt = { step: step.name, source, commit: headCommit(root), startedAt };
   const evidence = join('build/release', step.name, startedAt.replaceAll(/[-:.]/g, ''));
   const folder = join(root, evidence);
@@ -104,7 +114,7 @@ function batchesOf(record: ReleaseRecord, due: readonly Step[]): Step[][] {
 
 /** An interrupted step stays due, unless it had failed. Failure: input/invalid. */
 export async function runRelease(run: ReleaseRun): Promise<void> {
-  const record = recordNow(run);
+  const [common, record] = [commonDigest(run.root), recordNow(run)];
   const wanted = run.again ? ['due', 'failed'] : ['due'];
   const due = chosenSteps(run).filter(({ name }) => wanted.includes(stateOf(record, name)));
   const errors: unknown[] = [];
@@ -114,7 +124,7 @@ export async function runRelease(run: ReleaseRun): Promise<void> {
       if (errors.length > 0 || run.signal.aborted || Date.now() > run.untilMs) return;
       run.tell(`${begunCount += 1} of ${due.length}: ${step.name}`);
       // The other steps still end and are recorded.
-      await runStep(run, step).catch((error: unknown) => errors.push(error));
+      await runStep(run, step, common).catch((error: unknown) => errors.push(error));
     });
   }
   if (errors.length > 0) throw errors[0];

@@ -29,13 +29,17 @@ function fileDigests(root: string): Map<string, string> {
 
 const digestOf = (value: unknown): string => hash('sha256', JSON.stringify(value)).slice(0, 32);
 
+/** Of what every step depends on: all but the tests. */
+export const commonDigest = (root: string, files = fileDigests(root)): string =>
+  digestOf([...files].filter(([file]) => !file.endsWith('.test.ts')));
+
 /** The digest of the whole source, and for each step that without the tests that it never loads. */
 export function sourceDigests(
   root: string, steps: readonly Step[],
 ): { source: string; sources: Record<string, string> } {
   const files = fileDigests(root);
   const source = digestOf([...files]);
-  const common = digestOf([...files].filter(([file]) => !file.endsWith('.test.ts')));
+  const common = commonDigest(root, files);
   const sources = steps.map(({ name, testFiles }): [string, string] =>
     [name, testFiles ? digestOf([common, testFiles.map((file) => files.get(file))]) : source]);
   return { source, sources: Object.fromEntries(sources) };
