@@ -22,7 +22,7 @@ export interface Tracing {
 }
 
 /** The parent in a W3C `traceparent`; none if it is malformed. */
-function parentOf(traceparent: unknown) {
+export function parentOf(traceparent: unknown) {
   const [, traceId, spanId = '', flags = ''] =
     /^00-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})$/.exec(String(traceparent)) ?? [];
   return traceId === undefined ? ROOT_CONTEXT : trace.setSpanContext(ROOT_CONTEXT,

@@ -6,6 +6,7 @@ import { guestTargets } from './guests.ts';
 import { importTargets } from './imports.ts';
 import { peerTargets } from './peers.ts';
 import { programTargets } from './programs.ts';
+import { requestTargets } from './requests.ts';
 import { serviceTargets } from './services.ts';
 import { signedTargets } from './signed.ts';
 import { storedTargets } from './stored.ts';
@@ -13,5 +14,5 @@ import { valueTargets } from './values.ts';
 
 export const targets: Targets = {
   ...importTargets, ...documentTargets, ...valueTargets, ...guestTargets, ...peerTargets, ...storedTargets,
-  ...signedTargets, ...serviceTargets, ...programTargets, ...cloudTargets,
+  ...signedTargets, ...serviceTargets, ...programTargets, ...cloudTargets, ...requestTargets,
 };

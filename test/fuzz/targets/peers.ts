@@ -1,6 +1,6 @@
 /** What hosts, ledgers and sites say to each other. */
 import assert from 'node:assert/strict';
-import { generateKeyPairSync } from 'node:crypto';
+import { generateKeyPairSync, hash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { Readable } from 'node:stream';
@@ -51,6 +51,43 @@ export const peerTargets: Targets = {
         { kind: 'view-change', view: 1, stable: { sequence: 0, digest, signatures: [signed] }, prepared: [], ...signed }],
       parse: (input) => read(Buffer.concat([Buffer.of(groupVersion), input])),
       refusal: (await import('../../../lib/rpc/frames.ts')).FrameError,
+    };
+  },
+  'site-state': async () => {
+    const { PbftMember } = await import('../../../runners/group/pbft/engine.ts');
+    const { defaultPbftSettings } = await import('../../../runners/group/pbft/limits.ts');
+    const { groupVersion, messageReader } = await import('../../../runners/group/pbft/message-schema.ts');
+    const { checkpointText } = await import('../../../runners/group/pbft/messages.ts');
+    const { agreementText, changeVoters } = await import('../../../runners/group/pbft/voter-changes.ts');
+    // Hashes stand for signatures: they are faster, and the same in every process.
+    const by = (member: number, text: string) => ({ member, signature: hash('sha512', `${member} ${text}`, 'base64') });
+    const quorum = (text: string) => [0, 1, 2].map((member) => by(member, text));
+    const settings = { ...defaultPbftSettings, memberCount: 5, founderCount: 4 };
+    const newMember = () => new PbftMember({
+      self: 0, settings, entries: [],
+      replicated: { execute: String, snapshot: () => 'signed', restore: (state) => assert.equal(state, 'signed') },
+      signatures: { sign: String, digest: (text) => hash('sha256', text), verifies: (member, text, given) => by(member, text).signature === given },
+    });
+    const { base: { snapshot }, electorate: { eras } } = newMember()['member'].state;
+    const [read, checkpoint, exchange] = [messageReader(settings), { sequence: 64, digest: hash('sha256', snapshot) }, { remove: 3, add: 4 }];
+    const certificate = { ...checkpoint, signatures: quorum(checkpointText(checkpoint)) };
+    const [lie, truth] = ['commit 0 1 a', 'commit 0 1 b'];
+    return {
+      refusal: (await import('../../../lib/rpc/frames.ts')).FrameError,
+      seeds: [{ kind: 'state', certificate, snapshot, succession: [certificate] },
+        { kind: 'agreed', ...exchange, signatures: quorum(agreementText(eras[0]!, exchange)) },
+        { kind: 'quarantine', evidence: { ...by(3, lie), text: lie, against: { text: truth, signatures: quorum(truth) } } }],
+      parse(input) {
+        const engine = newMember();
+        const { state } = engine['member'];
+        if (input.includes('"state"')) {
+          engine.receive(read(Buffer.concat([Buffer.of(groupVersion), input])) as never, 0);
+          return state.executed > 0 && assert.equal(state.executed, checkpoint.sequence);
+        }
+        state.executed = 1;
+        return changeVoters(engine['member'], `voters ${String(input)}`) === 'ordered'
+          && assert.deepEqual(state.electorate.eras.at(-1)!.voters, [0, 1, 2, 4]);
+      },
     };
   },
   'gossip-capacity': async () => {

@@ -43,6 +43,24 @@ export const programTargets: Targets = {
       "<disks>\n  <disk name='sda' checkpoint='bitmap' bitmap='novacron-a' size='65536'/>\n</disks>"],
     });
   },
+  'virsh-jobs': async () => {
+    const { mirrorsWereComplete } = await import('../../../client/vm-import/takeover.ts');
+    const { MonitorBitmaps } = await import('../../../runners/host/libvirt/monitor-bitmaps.ts');
+    const { Domain } = await import('../../../runners/host/libvirt/return/domain.ts');
+    const { requireUnshared } = await import('../../../runners/host/libvirt/return/patch.ts');
+    const { Libvirt } = await import('../../../runners/host/libvirt/virsh.ts');
+    const saying = (text: string) => new Domain(Object.assign(new Libvirt(), {
+      virsh: async () => text, script: async () => [text], domains: async () => [{ uuid: 'other', name: 'a' }],
+    }), uuid);
+    return textParsers({
+      events: [(text) => [mirrorsWereComplete(text.split('\n'))], ['BLOCK_JOB_READY', 'SHUTDOWN', 'BLOCK_JOB_COMPLETED']
+        .map((name) => `event ${name} at 1.5 for domain 'Win 11': {"guest":true,"len":1,"offset":1}\n`).join('')],
+      backup: [(xml) => new MonitorBitmaps(saying('{"return":[]}')).export('novacron-a', [{ target: 'sda', layers: [1] } as never], xml),
+        "<disk name='sda' backup='yes' index='3'>\n  <scratch file='/domain-1-Win 11/novacron.sda'/>\n</disk>"],
+      dominfo: [(text) => saying(text).facts(), 'Name:   Win 11\nPersistent:  yes\nAutostart:  enable\nManaged save: no\n'],
+      domblklist: [(text) => requireUnshared(saying(text), ['/a']), ' sda   /a b  \n sdb   -\n'],
+    });
+  },
   'guestfish': async () => {
     const { CommandError, Guestfish: { prototype } } = await import('../../../lib/guest-files/guestfish.ts');
     const { describeFile, listNames, resolvePath } = await import('../../../lib/guest-files/entries.ts');

@@ -67,7 +67,7 @@ export const signedTargets: Targets = {
     const dir = scratchPath('authority');
     const { caPath } = await createAuthority({ dir, nowMs: Date.now() });
     const path = await createRevocationList({ dir, nowMs: 1 });
-    await extendRevocations({ dir, published: null, sinceMs: 0, nowMs: 5_000,
+    await extendRevocations({ dir, published: null, nowMs: 5_000,
       entries: ['4a01', '4b02'].map((serial) => ({ serial, identity: 'novacron://host/h1', reason: 'lost', atMs: 4_000 })) });
     const [list, signed] = [openRevocationList({ path, caPath }), readFileSync(path, 'utf8')];
     const { signature } = JSON.parse(signed) as { signature: string };

@@ -29,7 +29,9 @@ async function requireWritable({ host }: HostContext, path: string): Promise<voi
 }
 
 /** QEMU's locks protect another domain's image only while that domain runs. */
-async function requireUnshared({ libvirt, uuid }: Domain, paths: readonly string[]): Promise<void> {
+export async function requireUnshared(
+  { libvirt, uuid }: Domain, paths: readonly string[],
+): Promise<void> {
   const others = (await libvirt.domains()).filter((other) => other.uuid !== uuid);
   if (others.length === 0) return;
   const lists =
