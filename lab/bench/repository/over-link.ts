@@ -100,7 +100,7 @@ export class FarStore {
     const access = { url: `file://${this.#staging}`, key: this.#store.access.key, credentials: {} };
     await runCommand(['cargo', 'test', '--quiet', '--release', '--target', 'host-tuple',
       '--manifest-path', join(installationRoot, 'native/Cargo.toml'), '--workspace',
-      '--bin', 'novacron-replica', '--', '--ignored', 'indexes_of_two_tebibytes',
+      '--tests', '--', '--ignored', 'indexes_of_two_tebibytes',
     ], { timeoutMs: hourMs, environment: { SYNTHETIC_REPOSITORY: JSON.stringify(access) } });
     const writer = await openWriter(new Repository(access));
     const offsets = Array.from(

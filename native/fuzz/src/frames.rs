@@ -11,7 +11,9 @@ use novacron_core::frame::{Checked, Frame, Header, Refusal};
 use novacron_core::hello::{Hello, LaneRole};
 use novacron_core::pages::PageSet;
 use novacron_core::{CHUNK_BYTES, PAGE_BYTES};
-use novacron_session::{InjectedFaults, LaneListener, PageGroup, TargetOptions, VerificationMode};
+use novacron_session::{
+    InjectedFaults, LaneListener, PageGroup, TargetOptions, TargetSession, VerificationMode,
+};
 use novacron_transport::memory::{MemoryLink, link_pair};
 use novacron_transport::{Link, PeerIdentity};
 
@@ -19,13 +21,13 @@ use crate::codecs::encodings;
 use crate::{input_of, messages};
 
 /// Ends inside its second chunk.
-const MEMORY_BYTES: u64 = (CHUNK_BYTES + 3 * PAGE_BYTES) as u64;
+pub(crate) const MEMORY_BYTES: u64 = (CHUNK_BYTES + 3 * PAGE_BYTES) as u64;
+pub(crate) const MEMORY: LaneRole = LaneRole::Memory { index: 0, count: 1 };
 /// Those that a target serves without a VMM.
-const ROLES: [LaneRole; 3] =
-    [LaneRole::Memory { index: 0, count: 1 }, LaneRole::KnownPages, LaneRole::Fault];
-const NONE: PageSet = PageSet::EMPTY;
+const ROLES: [LaneRole; 3] = [MEMORY, LaneRole::KnownPages, LaneRole::Fault];
+pub(crate) const NONE: PageSet = PageSet::EMPTY;
 
-fn two_pages() -> PageSet {
+pub(crate) fn two_pages() -> PageSet {
     let mut pages = NONE;
     pages.insert(0);
     pages.insert(2);
@@ -33,7 +35,7 @@ fn two_pages() -> PageSet {
 }
 
 /// Numbered from `first` on.
-fn bytes_of(first: u64, frames: &[Frame<'_>]) -> Vec<u8> {
+pub(crate) fn bytes_of(first: u64, frames: &[Frame<'_>]) -> Vec<u8> {
     let mut bytes = Vec::new();
     frames.iter().zip(first..).for_each(|(frame, sequence)| frame.encode(sequence, &mut bytes));
     bytes
@@ -101,11 +103,11 @@ static HOST: LazyLock<(MemoryLink, LaneListener, File)> = LazyLock::new(|| {
     (link, LaneListener::open(Arc::new(listener)).expect("a thread"), memory)
 });
 
-/// Messages: a lane's role, and all that is sent on it.
-pub(crate) fn session(input: &[u8]) -> Option<()> {
-    let (link, listener, memory) = &*HOST;
+/// Of a target without a VMM.
+pub(crate) fn target_options() -> TargetOptions {
+    let memory = &HOST.2;
     memory.set_len(MEMORY_BYTES).expect("its size");
-    let target = listener.expect(TargetOptions {
+    TargetOptions {
         migration: "fuzz".into(),
         epoch: 1,
         source: source(),
@@ -122,14 +124,26 @@ pub(crate) fn session(input: &[u8]) -> Option<()> {
         rdma: None,
         verification: VerificationMode::Off,
         injected: InjectedFaults::default(),
-    });
-    let target = target.expect("a session");
+    }
+}
+
+pub(crate) fn start_target(options: TargetOptions) -> TargetSession {
+    HOST.1.expect(options).expect("a session")
+}
+
+/// Sends the bytes on a new lane, and waits until the target has closed that.
+pub(crate) fn send(role: LaneRole, bytes: &[u8]) {
+    let mut lane = HOST.0.open(&hello_of(role), Duration::from_secs(10)).expect("a lane");
+    // The target may hang up at any byte.
+    let _ = lane.writer.write_all(bytes).and_then(|()| lane.writer.finish());
+    while matches!(lane.reader.read(&mut [0; 4096]), Ok(1..)) {}
+}
+
+/// Messages: a lane's role, and all that is sent on it.
+pub(crate) fn session(input: &[u8]) -> Option<()> {
+    let (target, memory) = (start_target(target_options()), &HOST.2);
     for (role, bytes) in messages(input) {
-        let hello = hello_of(ROLES[usize::from(role) % ROLES.len()]);
-        let mut lane = link.open(&hello, Duration::from_secs(10)).expect("a lane");
-        // The target may hang up at any byte.
-        let _ = lane.writer.write_all(bytes).and_then(|()| lane.writer.finish());
-        while matches!(lane.reader.read(&mut [0; 4096]), Ok(1..)) {}
+        send(ROLES[usize::from(role) % ROLES.len()], bytes);
     }
     assert_eq!(memory.metadata().expect("its size").len(), MEMORY_BYTES, "written beyond memory");
     target.memory_in().peek()?.ok().map(drop)

@@ -9,8 +9,14 @@ mod frames;
 mod groups;
 mod lines;
 mod nbd;
+mod quic;
 mod relay;
+mod replies;
+mod scratch;
+mod switchover;
 mod tls;
+
+use novacron_replica::fuzz as repository;
 
 /// One thing to be fuzzed.
 pub struct Target {
@@ -19,6 +25,17 @@ pub struct Target {
     pub run: fn(&[u8]) -> Option<()>,
     /// Valid inputs to start from.
     pub seeds: fn() -> Vec<Vec<u8>>,
+}
+
+/// The repository's parsers are private, so their harnesses are in that crate and take messages.
+macro_rules! of_repository {
+    ($name:literal, $run:ident, $seeds:ident) => {
+        Target {
+            name: $name,
+            run: |input| repository::$run(&messages(input).collect::<Vec<_>>()),
+            seeds: || repository::$seeds().into_iter().map(input_of).collect(),
+        }
+    };
 }
 
 /// Every target.
@@ -40,6 +57,17 @@ pub const TARGETS: &[Target] = &[
     Target { name: "volume-lines", run: lines::volume, seeds: lines::volume_seeds },
     Target { name: "guard-command", run: lines::guard, seeds: lines::guard_seeds },
     Target { name: "identity", run: lines::identity, seeds: lines::identity_seeds },
+    Target { name: "quic-lane", run: quic::lane, seeds: quic::seeds },
+    Target { name: "target-replies", run: replies::source, seeds: replies::seeds },
+    Target { name: "post-copy", run: switchover::post_copy, seeds: switchover::post_copy_seeds },
+    Target { name: "device-state", run: switchover::device, seeds: switchover::device_seeds },
+    of_repository!("repository-object", object, object_seeds),
+    of_repository!("repository-index", index, index_seeds),
+    of_repository!("repository-part", part, part_seeds),
+    of_repository!("repository-keys", key_ring, key_ring_seeds),
+    of_repository!("repository-names", names, names_seeds),
+    of_repository!("repository-nbd", nbd, nbd_seeds),
+    of_repository!("store-answers", answer, answer_seeds),
 ];
 
 /// Between the messages of an input. Unlike a length it survives bytes that are put in or left out.

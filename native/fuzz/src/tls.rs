@@ -23,10 +23,13 @@ const SEALED: u8 = 0;
 const TAG_BYTES: usize = 16;
 
 /// Bytes that lanes of the listener have delivered.
-static DELIVERED: AtomicU64 = AtomicU64::new(0);
+pub(crate) static DELIVERED: AtomicU64 = AtomicU64::new(0);
 
-/// Both ends have the same certificate.
-static ENDS: LazyLock<(Arc<Acceptor>, ClientConfig)> = LazyLock::new(|| {
+static ENDS: LazyLock<(Arc<Acceptor>, ClientConfig)> =
+    LazyLock::new(|| ends(&AcceptorOptions::default()));
+
+/// A listener that reads its lanes, and a client. Both have the same certificate.
+pub(crate) fn ends(options: &AcceptorOptions) -> (Arc<Acceptor>, ClientConfig) {
     let [ca_key, key] = [(); 2].map(|()| KeyPair::generate().expect("a key"));
     let mut authority = CertificateParams::default();
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -37,8 +40,9 @@ static ENDS: LazyLock<(Arc<Acceptor>, ClientConfig)> = LazyLock::new(|| {
     let pems = [ca.pem(), own.pem(), key.serialize_pem()].map(String::into_bytes);
     let credentials = Credentials::from_pem(&pems[0], &pems[1], &pems[2]).expect("they fit");
     let address = ([127, 0, 0, 1], 0).into();
-    let acceptor = Acceptor::bind(address, &credentials, AcceptorOptions::default());
-    let acceptor = Arc::new(acceptor.expect("a listener"));
+    // The port that is free for TCP may be taken for UDP.
+    let bind = |_| Acceptor::bind(address, &credentials, options.clone()).ok();
+    let acceptor = Arc::new((0..8).find_map(bind).expect("a listener"));
     let listener = acceptor.clone();
     thread::spawn(move || read_lanes(&listener));
 
@@ -55,7 +59,7 @@ static ENDS: LazyLock<(Arc<Acceptor>, ClientConfig)> = LazyLock::new(|| {
         .expect("they fit");
     config.enable_secret_extraction = true;
     (acceptor, config)
-});
+}
 
 fn read_lanes(listener: &Acceptor) {
     let mut buffer = vec![0; 32 << 10];

@@ -53,6 +53,10 @@ impl Blocks {
     }
 
     fn fetch(&self, part: &Part, range: Range<u64>, mode: ReadMode) -> Result<Vec<u8>> {
+        // The cached table may be that of another description with the same salt.
+        if range.end > part.bytes {
+            return Err(corrupt(&part.path()));
+        }
         let download = |Range { start, end }| {
             self.repository.read(&part.path(), part.offset() + start..part.offset() + end)
         };
@@ -79,8 +83,12 @@ impl Blocks {
     }
 
     /// Downloads adjacent frames in one request.
-    fn frames(&self, part: &Part, frames: Range<usize>, mode: ReadMode) -> Result<Vec<Frame>> {
-        let table = self.table(part, mode)?;
+    fn frames(
+        &self,
+        (part, table): (&Part, &Table),
+        frames: Range<usize>,
+        mode: ReadMode,
+    ) -> Result<Vec<Frame>> {
         let all = table.range(frames.clone());
         let bytes = self.fetch(part, all.clone(), mode)?;
         let open = |frame| {
@@ -106,6 +114,10 @@ impl Blocks {
             Ok((part.salt, (self.table(part, mode)?, digests.transpose()?)))
         })?;
         let opened: HashMap<_, _> = opened.into_iter().collect();
+        let is_outside = |(part, slot): &&(&Part, u32)| *slot >= opened[&part.salt].0.block_count();
+        if let Some((part, _)) = slots.iter().flatten().find(is_outside) {
+            return Err(corrupt(&part.path()));
+        }
         let frame_of = |&(part, slot): &(&Part, u32)| {
             let (table, _) = &opened[&part.salt];
             (part.salt, table.locate(slot).0)
@@ -125,7 +137,9 @@ impl Blocks {
             !self.spool_for(part, mode).is_some_and(|spool| spool.has(part, bytes))
         });
         let width = remote.take(REQUESTS).count();
-        let fetch = |(salt, range): &(_, Range<_>)| self.frames(parts[salt], range.clone(), mode);
+        let fetch = |(salt, range): &(_, Range<_>)| {
+            self.frames((parts[salt], &opened[salt].0), range.clone(), mode)
+        };
         for ((salt, range), plain) in missing.iter().zip(parallel(&missing, width, fetch)?) {
             frames.extend(range.clone().map(|frame| (*salt, frame)).zip(plain));
         }
@@ -134,9 +148,10 @@ impl Blocks {
             let Some((part, slot)) = *source else { continue };
             let (table, digests) = &opened[&part.salt];
             let (frame, place) = table.locate(slot);
-            block.copy_from_slice(&frames[&(part.salt, frame)][place]);
-            let expected = digests.as_ref().map(|digests| digests[slot as usize]);
-            if expected.is_some_and(|digest| digest != self.repository.keys.digest(block)) {
+            let content = frames[&(part.salt, frame)].get(place);
+            block.copy_from_slice(content.ok_or_else(|| corrupt(&part.path()))?);
+            let expected = digests.as_ref().map(|digests| digests.get(slot as usize));
+            if expected.is_some_and(|digest| digest != Some(&self.repository.keys.digest(block))) {
                 return Err(corrupt(&part.path()));
             }
         }

@@ -3,9 +3,13 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
+use std::ops::Range;
 
 use crate::format::Format;
 use crate::store::Listed;
+
+/// What the 16 digits of a name can hold.
+const SEQUENCES: Range<u64> = 1..10_u64.pow(16);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
@@ -63,7 +67,7 @@ pub(crate) fn merged_name(best: &Entry, base: Option<u64>, format: Format) -> St
 
 fn parse(object: Listed) -> Option<Entry> {
     let fields: Vec<&str> = object.name.split('-').collect();
-    let sequence: u64 = fields[0].parse().ok()?;
+    let sequence: u64 = fields[0].parse().ok().filter(|number| SEQUENCES.contains(number))?;
     let base = match fields.get(1) {
         None => Some(sequence.checked_sub(1)?),
         Some(&"full") => None,
@@ -76,7 +80,9 @@ fn parse(object: Listed) -> Option<Entry> {
         [_, time, generation] => (Kind::Merged(generation.parse().ok()?), time.parse().ok()?),
         _ => return None,
     };
-    (base < Some(sequence)).then_some(Entry { sequence, base, kind, time_ms, object })
+    // The last generation could have no successor.
+    let is_valid = base < Some(sequence) && kind != Kind::Merged(u32::MAX);
+    is_valid.then_some(Entry { sequence, base, kind, time_ms, object })
 }
 
 #[derive(Default)]
@@ -137,8 +143,9 @@ impl Log {
         (base, sequence): (u64, u64),
         stays: impl Fn(&Entry) -> bool,
     ) -> bool {
-        let entries = self.by_sequence.range(base + 1..=sequence).flat_map(|(_, entries)| entries);
-        entries.filter(|one| one.kind == Kind::Plain && stays(one)).count() as u64
+        let is_plain = |one: &Entry| one.kind == Kind::Plain && stays(one);
+        let numbers = self.by_sequence.range(base + 1..=sequence);
+        numbers.filter(|(_, entries)| entries.iter().any(is_plain)).count() as u64
             == sequence - base
     }
 

@@ -33,7 +33,7 @@ const ALLOCATION: &[u8] = b"base:allocation";
 const EXPORT_FLAGS: u16 = 1 | 1 << 1 | 1 << 8;
 const HOLE_AND_ZERO: u32 = 3;
 
-struct Server {
+pub(crate) struct Server {
     reader: Reader,
     windows: Cache<(&'static str, u64), Vec<u8>>,
     read_ahead: Mutex<ReadAhead>,
@@ -51,8 +51,7 @@ pub(crate) fn serve(reader: Reader, path: String) -> Result<()> {
         }
         std::process::exit(0);
     });
-    let (windows, read_ahead) = (Cache::new(CACHE_BYTES), Mutex::default());
-    let server = &*Box::leak(Box::new(Server { reader, windows, read_ahead }));
+    let server = &*Box::leak(Box::new(Server::new(reader)));
     thread::spawn(move || {
         for client in listener.incoming().flatten() {
             thread::spawn(move || server.converse(&client));
@@ -75,6 +74,10 @@ fn patiently<T>(request: impl Fn() -> Result<T>) -> Result<T> {
 }
 
 impl Server {
+    pub(crate) fn new(reader: Reader) -> Self {
+        Self { reader, windows: Cache::new(CACHE_BYTES), read_ahead: Mutex::default() }
+    }
+
     /// Returns the chosen disk and its size. Like QEMU, a client must ask for structured replies.
     fn negotiate(&'static self, mut client: &UnixStream) -> io::Result<(&'static str, u64)> {
         let greeting = [GREETING_MAGIC, OPTION_MAGIC].map(u64::to_be_bytes).concat();
@@ -122,7 +125,7 @@ impl Server {
     }
 
     /// Answers requests, sixteen at a time, until one is neither a read nor a block status query.
-    fn converse(&'static self, client: &UnixStream) -> io::Result<()> {
+    pub(crate) fn converse(&'static self, client: &UnixStream) -> io::Result<()> {
         let (disk, disk_bytes) = self.negotiate(client)?;
         let (requests, replies) = (Mutex::new(client), Mutex::new(client));
         let answer_one = || -> io::Result<()> {

@@ -7,8 +7,8 @@ use std::collections::HashSet;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-pub(crate) use self::folder::{FOREVER_MS, Pin};
-use self::folder::{PinFolder, is_announcement, pin_of, renewed};
+pub(crate) use self::folder::{FOREVER_MS, Pin, pin_of};
+use self::folder::{PinFolder, is_announcement, renewed};
 use crate::branch::Branch;
 use crate::error::{DAMAGED, NO_POINT, Result, UNREACHABLE, fail};
 use crate::format::{Head, PointId, random_name};

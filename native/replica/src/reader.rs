@@ -130,10 +130,18 @@ impl Reader {
         let Some((length, _)) = self.manifest.files.get(name) else {
             return fail(INVALID, format!("the point has no file {name}"));
         };
-        let bytes = self.read_volume(&file_volume(name), 0..*length, ReadMode::Random)?;
+        let mut pieces = (0..*length).step_by(READ_BYTES_MAX as usize).map(|start| {
+            let end = (start + READ_BYTES_MAX).min(*length);
+            self.read_volume(&file_volume(name), start..end, ReadMode::Random)
+        });
+        let first = pieces.next().transpose()?;
         let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
-        file.and_then(|mut file| file.write_all(&bytes).and_then(|()| file.sync_all()))
-            .context(FILES, path)
+        let mut file = file.context(FILES, path)?;
+        let mut pieces = first.map(Ok).into_iter().chain(pieces);
+        let written = pieces.try_for_each(|piece| file.write_all(&piece?).context(FILES, path));
+        // A part of the file must not pass for the whole.
+        written.inspect_err(|_| drop(std::fs::remove_file(path)))?;
+        file.sync_all().context(FILES, path)
     }
 
     pub(crate) fn verify(&self) -> Result<u64> {

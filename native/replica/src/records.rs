@@ -32,7 +32,7 @@ pub(crate) fn append(
     let path = format!("{}/{}", folder(series)?, plain_name(number));
     repository.keys.require_for(&path)?;
     let head = Head { id: random_name(), details: Some(record), ..Head::default() };
-    let object = repository.sealed(&path, &head, &Body::default());
+    let object = repository.sealed(&path, &head, &Body::default())?;
     // After a lost answer, the retry finds its own object.
     Ok(repository.store.create(&path, object)? || repository.head(&path)?.id == head.id)
 }

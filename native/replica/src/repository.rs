@@ -64,8 +64,12 @@ impl Repository {
             return fail(REFUSED, format!("{url} holds no repository"));
         };
         let keys = keyring::open(&store, access, &marker)?;
+        Ok((Self::new(store, keys), new_format.is_some()))
+    }
+
+    pub(crate) fn new(store: Store, keys: Keys) -> Self {
         let (pages, scanned_bytes, starts) = Default::default();
-        Ok((Self { store, keys, pages, scanned_bytes, starts }, new_format.is_some()))
+        Self { store, keys, pages, scanned_bytes, starts }
     }
 
     /// A reader may outlast a rotation, after which maintenance rewrites what it reads.
@@ -101,6 +105,10 @@ impl Repository {
 
     /// Exactly that range.
     pub(crate) fn read(&self, path: &str, range: Range<u64>) -> Result<Vec<u8>> {
+        // No section is empty, and a store's refusal of such a range would look like an outage.
+        if range.is_empty() {
+            return Err(corrupt(path));
+        }
         let (bytes, _) = self.get(path, range.clone())?;
         if bytes.len() as u64 == range.end - range.start { Ok(bytes) } else { Err(corrupt(path)) }
     }
@@ -128,12 +136,12 @@ impl Repository {
     /// Reads an object whose head is all its content.
     pub(crate) fn document<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
         let (header, bytes) = self.sections(path, Sections::Head)?;
-        header.head(path, &bytes)
+        header.document(path, &bytes)
     }
 
     pub(crate) fn head(&self, path: &str) -> Result<Head> {
         let (header, bytes) = self.sections(path, Sections::Head)?;
-        Ok(Head { key_id: header.key_id, ..header.head(path, &bytes)? })
+        header.head(path, &bytes)
     }
 
     pub(crate) fn layers<'a>(
@@ -144,8 +152,7 @@ impl Repository {
     }
 
     /// The bytes of a new object.
-    pub(crate) fn sealed(&self, path: &str, head: &impl Serialize, body: &Body) -> Vec<u8> {
-        let key = (&self.keys, self.keys.current);
-        seal_object(key, path, head, body).expect("the current key is known")
+    pub(crate) fn sealed(&self, path: &str, head: &impl Serialize, body: &Body) -> Result<Vec<u8>> {
+        seal_object((&self.keys, self.keys.current), path, head, body)
     }
 }

@@ -227,7 +227,7 @@ pub(crate) fn rewrite(
     let objects = parallel(&bodies, REQUESTS, |(Output { branch, name, view, .. }, body)| {
         let path = format!("{}/{name}", branch.folder("log"));
         let head = Head { base_id: view.layers[0].head.base_id.clone(), ..view.head.clone() };
-        let object = repository.sealed(&path, &head, body);
+        let object = repository.sealed(&path, &head, body)?;
         let bytes = object.len() as u64;
         confirm()?;
         // If the name is taken, another process has written the same content.

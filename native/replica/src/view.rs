@@ -8,7 +8,7 @@ use crate::blocks::{Blocks, ReadMode};
 use crate::branch::Branch;
 use crate::error::{DAMAGED, Result, fail};
 use crate::format::part::Part;
-use crate::format::{Head, Salt};
+use crate::format::{Head, Salt, corrupt};
 use crate::index::layer::Layer;
 use crate::index::runs::{Run, Runs, advanced};
 use crate::log::Route;
@@ -60,6 +60,14 @@ pub(crate) fn volumes<'a>(
     ends
 }
 
+/// A chain within one branch, and when the store accepted its last sequence number.
+fn own_layers(branch: &Branch, sequence: u64, route: Route) -> Result<(Vec<Arc<Layer>>, u64)> {
+    let log = branch.log(0)?;
+    let time_ms = branch.chain(&log, sequence)?[0].time_ms;
+    let chain = log.route(0, sequence, route);
+    Ok((branch.repository.layers(chain.iter().rev().map(|one| &one.object.path))?, time_ms))
+}
+
 impl View {
     /// `layers` are a piece of a chain, oldest first.
     pub(crate) fn of(repository: &'static Repository, layers: Vec<Arc<Layer>>) -> Result<Self> {
@@ -76,10 +84,7 @@ impl View {
 
     /// Also returns when the store accepted that sequence number.
     pub(crate) fn load(branch: &Branch, sequence: u64, route: Route) -> Result<(Self, u64)> {
-        let log = branch.log(0)?;
-        let time_ms = branch.chain(&log, sequence)?[0].time_ms;
-        let chain = log.route(0, sequence, route);
-        let layers = branch.repository.layers(chain.iter().rev().map(|one| &one.object.path))?;
+        let (layers, time_ms) = own_layers(branch, sequence, route)?;
         Ok((Self::with_parent(branch.repository, layers, route)?, time_ms))
     }
 
@@ -89,10 +94,14 @@ impl View {
         mut layers: Vec<Arc<Layer>>,
         route: Route,
     ) -> Result<Self> {
-        if let Head { parent: Some(parent), base_id: Some(_), .. } = &layers[0].head {
+        let mut visited = HashSet::new();
+        while let Head { parent: Some(parent), base_id: Some(_), .. } = &layers[0].head {
+            if !visited.insert(layers[0].path.clone()) {
+                return fail(DAMAGED, format!("{} is its own ancestor", layers[0].path));
+            }
             layers[0].require_own(&parent.vm)?;
             let branch = Branch::new(repository, &parent.vm, &parent.branch)?;
-            layers = [Self::load(&branch, parent.sequence, route)?.0.layers, layers].concat();
+            layers = [own_layers(&branch, parent.sequence, route)?.0, layers].concat();
         }
         Self::of(repository, layers)
     }
@@ -163,7 +172,8 @@ impl View {
             };
             let mut digests = lock(&digests);
             for (run, slot) in runs {
-                digests[run.clone()].copy_from_slice(&stored[*slot..slot + run.len()]);
+                let found = stored.get(*slot..slot + run.len());
+                digests[run.clone()].copy_from_slice(found.ok_or_else(|| corrupt(&part.path()))?);
             }
             Ok(())
         })?;

@@ -92,7 +92,8 @@ pub(super) fn changes(
         };
         let (now, before) = (&digests[&part.salt], &digests[&old_part.salt]);
         for (block, at) in blocks.zip(0_u32..) {
-            if now[(slot + at) as usize] != before[(old_slot + at) as usize] {
+            let digest = now.get((slot + at) as usize);
+            if digest.is_none() || digest != before.get((old_slot + at) as usize) {
                 changes.push((block..block + 1, Some((part.clone(), slot + at))));
             }
         }

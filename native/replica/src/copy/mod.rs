@@ -110,7 +110,7 @@ impl Copier<'_> {
     }
 
     fn append(&self, sequence: u64, head: &Head, body: &Body) -> Result<()> {
-        let object = self.target.repository.sealed(&self.target.path(sequence), head, body);
+        let object = self.target.repository.sealed(&self.target.path(sequence), head, body)?;
         self.target.append(sequence, &head.id, object)?.map_or(Ok(()), |_| self.overtaken())
     }
 

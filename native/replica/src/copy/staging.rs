@@ -63,7 +63,7 @@ impl Staging {
         let details = Some(json!(self.position));
         let head = Head { id: random_name(), details, ..Head::default() };
         self.draft.upload_all()?;
-        repository.store.create(&path, repository.sealed(&path, &head, &self.draft.body()?))?;
+        repository.store.create(&path, repository.sealed(&path, &head, &self.draft.body()?)?)?;
         let layer = Layer::open(repository, &path)?;
         if layer.head.id != head.id {
             return fail(UNREACHABLE, format!("another process is copying {}", self.branch.vm));

@@ -27,14 +27,19 @@ pub(crate) fn marker(first: &RepositoryKey, origin: Format, format: Format) -> V
     serde_json::to_vec(&marker).expect("plain data")
 }
 
-fn ring_path(key: &RepositoryKey) -> String {
+pub(super) fn ring_path(key: &RepositoryKey) -> String {
     format!("{FOLDER}/{}", key.check(Format::V2))
 }
 
 fn read_ring(store: &Store, key: RepositoryKey) -> Result<Option<Vec<RepositoryKey>>> {
     let path = ring_path(&key);
     let Some((bytes, _)) = store.get(&path, 0..RING_BYTES_MAX)? else { return Ok(None) };
-    Header::parse(&Keys::new(&[], key, Format::V2), &path, &bytes)?.head(&path, &bytes).map(Some)
+    let header = Header::parse(&Keys::new(&[], key, Format::V2), &path, &bytes)?;
+    let earlier: Vec<_> = header.document(&path, &bytes)?;
+    if earlier.len() >= KEY_COUNT_MAX {
+        return fail(DAMAGED, format!("{path} makes a ring of more than {KEY_COUNT_MAX} keys"));
+    }
+    Ok(Some(earlier))
 }
 
 /// Reads the ring back, because the operator may discard the earlier keys afterwards.

@@ -10,8 +10,8 @@ use novacron_disk::protocol::{be32, be64};
 use serde::{Deserialize, Serialize};
 
 use super::shares::{HostKeys, Share, Shares, VmShares};
-use super::{BLOCK_BYTES, Format, Salt, salt_text};
-use crate::error::{Error, KEY, Result, fail};
+use super::{BLOCK_BYTES, Format, Salt, check_size, corrupt, salt_text};
+use crate::error::{Context, DAMAGED, Error, KEY, Result, fail};
 use crate::threads::lock;
 
 pub(super) type Secret = [u8; 32];
@@ -227,12 +227,22 @@ impl Cipher {
         bytes
     }
 
-    pub(crate) fn open(&self, section: u64, name: &str, sealed: &[u8]) -> Option<Vec<u8>> {
+    /// Returns the compressed section, for `expand`.
+    pub(crate) fn decrypt(&self, section: u64, name: &str, sealed: &[u8]) -> Option<Vec<u8>> {
         let mut bytes = sealed.to_vec();
-        let packed = self.0.open_in_place(nonce(section), Aad::from(name), &mut bytes).ok()?;
-        let length = zstd_safe::get_frame_content_size(packed).ok()??;
-        let mut plain = Vec::with_capacity(length as usize);
-        zstd_safe::decompress(&mut plain, packed).ok()?;
-        Some(plain)
+        let length = self.0.open_in_place(nonce(section), Aad::from(name), &mut bytes).ok()?.len();
+        bytes.truncate(length);
+        Some(bytes)
     }
+}
+
+/// A valid tag does not make the stated length true: a compromised host has its VMs' keys.
+pub(crate) fn expand(path: &str, packed: &[u8], bytes_max: usize) -> Result<Vec<u8>> {
+    let length = zstd_safe::get_frame_content_size(packed).ok().flatten();
+    let length = length.ok_or_else(|| corrupt(path))? as usize;
+    check_size(DAMAGED, format_args!("a section of {path}"), length, bytes_max)?;
+    let mut plain = Vec::new();
+    plain.try_reserve_exact(length).context("host/exhausted", path)?;
+    zstd_safe::decompress(&mut plain, packed).map_err(|_| corrupt(path))?;
+    Ok(plain)
 }

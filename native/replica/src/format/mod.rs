@@ -1,5 +1,6 @@
 //! The stored format; docs/reference/repository-format.md describes it.
 
+pub(crate) mod fuzz;
 pub(crate) mod keyring;
 pub(crate) mod keys;
 pub(crate) mod object;
@@ -7,16 +8,21 @@ pub(crate) mod part;
 pub(crate) mod shares;
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use self::keys::KeyId;
-use crate::error::{Context, DAMAGED, Error, Result};
+use crate::error::{Context, DAMAGED, Error, Result, fail};
 
 pub(crate) const BLOCK: u64 = 4096;
 pub(crate) const BLOCK_BYTES: usize = BLOCK as usize;
+/// 16 times the largest disk of a VM. A pass takes time even for the holes of a volume.
+pub(crate) const VOLUME_BYTES_MAX: u64 = 256 << 40;
+/// A writer holds a side file in memory.
+pub(crate) const FILE_BYTES_MAX: u64 = 64 << 30;
 
 /// Identifies an object, a part or a file of index pages, and selects its cipher key.
 pub(crate) type Salt = u128;
@@ -45,6 +51,16 @@ pub(crate) struct Manifest {
     /// Size and hash of each side file.
     pub(crate) files: BTreeMap<String, (u64, String)>,
     pub(crate) changed_bytes: u64,
+}
+
+impl Manifest {
+    fn check_sizes(&self, path: &str) -> Result<()> {
+        let disks = self.disks.values().map(|bytes| ("a disk", *bytes, VOLUME_BYTES_MAX));
+        let files = self.files.values().map(|file| ("a side file", file.0, FILE_BYTES_MAX));
+        disks.chain(files).try_for_each(|(what, bytes, max)| {
+            check_size(DAMAGED, format_args!("{what} of {path}"), bytes, max)
+        })
+    }
 }
 
 /// The state of a branch at one sequence number.
@@ -103,6 +119,18 @@ pub(crate) fn random_name() -> String {
 
 pub(crate) fn corrupt(path: &str) -> Error {
     Error::new(DAMAGED, format!("{path} is corrupt"))
+}
+
+pub(crate) fn check_size<N: Copy + Display + Ord>(
+    code: &'static str,
+    subject: impl Display,
+    bytes: N,
+    bytes_max: N,
+) -> Result<()> {
+    if bytes <= bytes_max {
+        return Ok(());
+    }
+    fail(code, format!("{subject} has {bytes} bytes; the limit is {bytes_max}"))
 }
 
 /// Postcard stores no names, so the order of fields and variants is part of the format.

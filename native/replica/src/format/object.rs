@@ -4,9 +4,9 @@ use novacron_disk::protocol::be32;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::keys::{Cipher, KeyId, Keys};
-use super::{Format, Salt, corrupt, parse_salt, random_salt, salt_text};
-use crate::error::{Context, DAMAGED, Result};
+use super::keys::{Cipher, KeyId, Keys, expand};
+use super::{Format, Head, Salt, check_size, corrupt, parse_salt, random_salt, salt_text};
+use crate::error::{Context, DAMAGED, INVALID, Result};
 
 const MAGIC: &[u8] = b"NCRP";
 const SALT_AT: usize = 8;
@@ -24,6 +24,13 @@ pub(crate) struct Body {
     pub(crate) inline: Vec<u8>,
 }
 
+/// An index of format 1 and the state of maintenance have no largest size, so above 16 MiB a
+/// section is bounded by its stored size.
+pub(super) fn section_bytes_max(stored_bytes: usize) -> usize {
+    (stored_bytes * 1024).max(16 << 20)
+}
+
+/// Fails rather than make an object that is too large to be read.
 pub(crate) fn seal_object(
     (keys, key_id): (&Keys, KeyId),
     path: &str,
@@ -32,10 +39,15 @@ pub(crate) fn seal_object(
 ) -> Result<Vec<u8>> {
     let (salt, format) = (random_salt(), key_id.format());
     let cipher = keys.cipher(key_id, path, salt)?;
-    let head = cipher.seal(HEAD_SECTION, path, &serde_json::to_vec(head).expect("plain data"));
+    let seal = |section, plain: &[u8]| {
+        let sealed = cipher.seal(section, path, plain);
+        let max = section_bytes_max(sealed.len());
+        check_size(INVALID, format_args!("a section of {path}"), plain.len(), max).map(|()| sealed)
+    };
+    let head = seal(HEAD_SECTION, &serde_json::to_vec(head).expect("plain data"))?;
     let needs_json = format == Format::V1 && body.index.is_empty();
     let index = if needs_json { EMPTY_V1_INDEX } else { &body.index };
-    let index = cipher.seal(INDEX_SECTION, path, index);
+    let index = seal(INDEX_SECTION, index)?;
     let [version, head_bytes, index_bytes, key_id] =
         [format as u32, head.len() as u32, index.len() as u32, key_id.0].map(u32::to_be_bytes);
     let key_id: &[u8] = if format == Format::V1 { &[] } else { &key_id };
@@ -71,12 +83,20 @@ impl Header {
     }
 
     fn open(&self, section: u64, path: &str, sealed: Option<&[u8]>) -> Result<Vec<u8>> {
-        sealed.and_then(|bytes| self.cipher.open(section, path, bytes)).ok_or_else(|| corrupt(path))
+        let sealed = sealed.ok_or_else(|| corrupt(path))?;
+        let packed = self.cipher.decrypt(section, path, sealed).ok_or_else(|| corrupt(path))?;
+        expand(path, &packed, section_bytes_max(sealed.len()))
     }
 
-    pub(crate) fn head<T: DeserializeOwned>(&self, path: &str, bytes: &[u8]) -> Result<T> {
+    pub(crate) fn document<T: DeserializeOwned>(&self, path: &str, bytes: &[u8]) -> Result<T> {
         let json = self.open(HEAD_SECTION, path, bytes.get(self.head_at..self.index_at))?;
         serde_json::from_slice(&json).context(DAMAGED, path)
+    }
+
+    pub(crate) fn head(&self, path: &str, bytes: &[u8]) -> Result<Head> {
+        let head = Head { key_id: self.key_id, ..self.document(path, bytes)? };
+        head.point.iter().try_for_each(|point| point.check_sizes(path))?;
+        Ok(head)
     }
 
     pub(crate) fn index(&self, path: &str, bytes: &[u8]) -> Result<Vec<u8>> {

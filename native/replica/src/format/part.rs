@@ -5,7 +5,7 @@ use std::ops::Range;
 use novacron_disk::protocol::{be32, be64};
 use serde::{Deserialize, Serialize};
 
-use super::keys::{Cipher, KeyId, Keys};
+use super::keys::{Cipher, KeyId, Keys, expand};
 use super::{BLOCK_BYTES, Format, Salt, corrupt, decode, encode, random_salt, salt_text};
 use crate::error::Result;
 
@@ -13,12 +13,16 @@ use crate::error::Result;
 const FRAME_BLOCKS: u32 = 16;
 const PART_BYTES: usize = 8 << 20;
 /// Bounds the table of a part that compresses well.
-const PART_BLOCKS: usize = 8192;
+pub(crate) const PART_BLOCKS: usize = 8192;
+/// Of a frame, the digests or the table, sealed or not. None has much more than 64 KiB.
+const SECTION_BYTES_MAX: usize = 128 << 10;
+/// An inline part follows two sections whose lengths have 32 bits.
+const OFFSET_MAX: u64 = 1 << 34;
 /// Blocks within one aligned range of this length tend to be read together.
 pub(crate) const NEIGHBOUR_BLOCKS: u64 = 128;
 /// Frames are the sections from 0 on.
-const TABLE_SECTION: u64 = u64::MAX - 2;
-const DIGEST_SECTION: u64 = u64::MAX - 3;
+pub(super) const TABLE_SECTION: u64 = u64::MAX - 2;
+pub(super) const DIGEST_SECTION: u64 = u64::MAX - 3;
 
 #[derive(Clone, Deserialize, Serialize, PartialEq)]
 pub(crate) enum Location {
@@ -57,7 +61,11 @@ impl Table {
         Self(bounds)
     }
 
-    /// The frame of a slot, and the block's bytes in the opened frame.
+    pub(crate) fn block_count(&self) -> u32 {
+        self.0[self.0.len() - 1].0
+    }
+
+    /// The frame of a slot below `block_count`, and the block's bytes in the opened frame.
     pub(crate) fn locate(&self, slot: u32) -> (usize, Range<usize>) {
         let frame = self.0.partition_point(|(first, _)| *first <= slot) - 1;
         let start = (slot - self.0[frame].0) as usize * BLOCK_BYTES;
@@ -70,6 +78,13 @@ impl Table {
 }
 
 impl Part {
+    /// Whether a builder could have made it. Its other methods rely on that.
+    pub(crate) fn is_valid(&self) -> bool {
+        (1..=PART_BLOCKS).contains(&(self.block_count as usize))
+            && [self.digests_at, self.table_at, self.bytes, 2 * PART_BYTES as u64].is_sorted()
+            && self.offset() <= OFFSET_MAX
+    }
+
     pub(crate) fn path(&self) -> String {
         match &self.location {
             Location::Inline => String::new(),
@@ -93,8 +108,28 @@ impl Part {
 
     pub(crate) fn open(&self, keys: &Keys, section: u64, sealed: &[u8]) -> Result<Vec<u8>> {
         let path = self.path();
-        let plain = keys.cipher(self.key_id, &path, self.salt)?.open(section, "", sealed);
-        plain.ok_or_else(|| corrupt(&path))
+        let packed = keys.cipher(self.key_id, &path, self.salt)?.decrypt(section, "", sealed);
+        expand(&path, &packed.ok_or_else(|| corrupt(&path))?, SECTION_BYTES_MAX)
+    }
+
+    /// The block count and length of each frame, from the frames' ends in a table of format 1.
+    fn frames_of_format_1(&self, table: &[u8]) -> Option<Vec<(u32, u32)>> {
+        let (mut blocks_left, mut start) = (self.block_count, 0);
+        let frames = table.get(self.block_count as usize * 8..)?.chunks_exact(4).map(|end| {
+            let frame = (blocks_left.min(FRAME_BLOCKS), be32(end, 0).checked_sub(start)?);
+            (blocks_left, start) = (blocks_left - frame.0, start + frame.1);
+            Some(frame)
+        });
+        frames.collect()
+    }
+
+    fn consists_of(&self, frames: &[(u32, u32)]) -> bool {
+        let is_valid = |&(blocks, bytes): &(u32, u32)| {
+            (1..=FRAME_BLOCKS).contains(&blocks) && bytes as usize <= SECTION_BYTES_MAX
+        };
+        frames.iter().all(is_valid)
+            && frames.iter().map(|frame| frame.0).sum::<u32>() == self.block_count
+            && frames.iter().map(|frame| u64::from(frame.1)).sum::<u64>() == self.digests_at
     }
 
     /// `read` fetches a range of the part.
@@ -104,12 +139,12 @@ impl Part {
         read: impl Fn(Range<u64>) -> Result<Vec<u8>>,
     ) -> Result<Table> {
         let plain = self.open(keys, TABLE_SECTION, &read(self.table_at..self.bytes)?)?;
-        if self.key_id.format() == Format::V2 {
-            return Ok(Table::of(decode::<Vec<_>>(&self.path(), &plain)?));
-        }
-        let ends = plain[self.block_count as usize * 8..].chunks(4).map(|end| be32(end, 0));
-        let slots = (0..).step_by(FRAME_BLOCKS as usize);
-        Ok(Table(slots.zip([0].into_iter().chain(ends)).collect()))
+        let frames = match self.key_id.format() {
+            Format::V1 => self.frames_of_format_1(&plain),
+            Format::V2 => Some(decode(&self.path(), &plain)?),
+        };
+        let frames = frames.filter(|frames| self.consists_of(frames));
+        frames.map(Table::of).ok_or_else(|| corrupt(&self.path()))
     }
 
     pub(crate) fn digests(
@@ -122,7 +157,8 @@ impl Part {
             Format::V2 => (DIGEST_SECTION, self.table_at),
         };
         let plain = self.open(keys, section, &read(self.digests_at..end)?)?;
-        Ok(plain.chunks(8).take(self.block_count as usize).map(|one| be64(one, 0)).collect())
+        let all = plain.get(..self.block_count as usize * 8).ok_or_else(|| corrupt(&self.path()))?;
+        Ok(all.chunks(8).map(|one| be64(one, 0)).collect())
     }
 }
 

@@ -79,7 +79,8 @@ impl<'a> IndexBuilder<'a> {
             self.used_blocks.push((salt, 0));
             self.used_blocks.len() as u32 - 1
         });
-        self.used_blocks[number as usize].1 += (blocks.end - blocks.start) as u32;
+        let (_, used) = &mut self.used_blocks[number as usize];
+        *used = used.saturating_add((blocks.end - blocks.start) as u32);
         Some((number, slot))
     }
 

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use serde::de::DeserializeOwned;
 
 use super::runs::Run;
-use super::{Content, PAGE_PARTS, Page, Root, RunColumns, UsedPart, v1};
+use super::{Content, PAGE_BYTES_MAX, PAGE_PARTS, PAGE_RUNS, Page, Root, RunColumns, UsedPart, v1};
 use crate::cache::Cache;
 use crate::error::{DAMAGED, Result, fail};
-use crate::format::keys::vm_of;
+use crate::format::keys::{expand, vm_of};
 use crate::format::part::{Location, Part};
-use crate::format::{Format, Head, Salt, corrupt, decode, random_salt};
+use crate::format::{BLOCK, Format, Head, Salt, VOLUME_BYTES_MAX, corrupt, decode, random_salt};
 use crate::repository::{Repository, Sections};
 use crate::threads::{REQUESTS, parallel};
 
@@ -41,13 +41,16 @@ pub(crate) struct Layer {
 impl Layer {
     pub(crate) fn open(repository: &Repository, path: &str) -> Result<Self> {
         let (header, bytes) = repository.sections(path, Sections::HeadAndIndex)?;
-        let head = Head { key_id: header.key_id, ..header.head(path, &bytes)? };
+        let head = header.head(path, &bytes)?;
         let index = header.index(path, &bytes)?;
         let root = match header.key_id.format() {
             Format::V1 => v1::read(repository, path, &index)?,
             Format::V2 if index.is_empty() => Root::default(),
             Format::V2 => decode(path, &index)?,
         };
+        if root.volumes.values().flatten().any(|(span, _)| span.end > VOLUME_BYTES_MAX / BLOCK) {
+            return fail(DAMAGED, format!("{path} has blocks beyond {VOLUME_BYTES_MAX} bytes"));
+        }
         let inline_at = header.inline_at as u64;
         Ok(Self { path: path.into(), head, salt: header.salt, inline_at, root })
     }
@@ -89,24 +92,39 @@ impl Layer {
 
     fn load<T: DeserializeOwned>(&self, repository: &Repository, page: &Page) -> Result<T> {
         match page.content {
-            Content::Embedded(ref plain) => decode(&self.path, plain),
-            Content::Stored { file, offset, bytes } => {
-                let (path, salt) = &self.root.files[file as usize];
-                self.require_own(vm_of(path))?;
-                let sealed = repository.read(path, offset.into()..(offset + bytes).into())?;
-                let cipher = repository.keys.cipher(self.head.key_id, path, *salt)?;
-                let plain = cipher.open(page.number.into(), "", &sealed);
-                decode(path, &plain.ok_or_else(|| corrupt(path))?)
+            Content::Embedded(ref plain) if plain.len() <= PAGE_BYTES_MAX => {
+                decode(&self.path, plain)
             }
+            Content::Stored { file, offset, bytes } if bytes as usize <= PAGE_BYTES_MAX => {
+                let file = self.root.files.get(file as usize);
+                let (path, salt) = file.ok_or_else(|| corrupt(&self.path))?;
+                self.require_own(vm_of(path))?;
+                let start = u64::from(offset);
+                let sealed = repository.read(path, start..start + u64::from(bytes))?;
+                let cipher = repository.keys.cipher(self.head.key_id, path, *salt)?;
+                let packed = cipher.decrypt(page.number.into(), "", &sealed);
+                decode(path, &expand(path, &packed.ok_or_else(|| corrupt(path))?, PAGE_BYTES_MAX)?)
+            }
+            _ => fail(DAMAGED, format!("{} has a page above {PAGE_BYTES_MAX} bytes", self.path)),
         }
     }
 
     pub(super) fn load_runs(&self, repository: &Repository, page: &Page) -> Result<Vec<Run<u32>>> {
-        self.load::<RunColumns>(repository, page)?.runs().ok_or_else(|| corrupt(&self.path))
+        let columns: RunColumns = self.load(repository, page)?;
+        let has_page = |part: &u32| *part as usize / PAGE_PARTS < self.root.parts.len();
+        let is_valid = columns.gaps.len() <= PAGE_RUNS && columns.parts.iter().all(has_page);
+        let runs = if is_valid { columns.runs() } else { None };
+        // The cache counts a page by the size that the root states.
+        let runs = runs.filter(|runs| runs.len() == page.item_count as usize);
+        runs.ok_or_else(|| corrupt(&self.path))
     }
 
     fn load_parts(&self, repository: &Repository, page: &Page) -> Result<Vec<UsedPart>> {
         let mut parts: Vec<UsedPart> = self.load(repository, page)?;
+        let is_counted = parts.len() <= PAGE_PARTS && parts.len() == page.item_count as usize;
+        if !is_counted || !parts.iter().all(|used| used.part.is_valid()) {
+            return Err(corrupt(&self.path));
+        }
         for UsedPart { part, .. } in &mut parts {
             if part.location == Location::Inline {
                 part.location = Location::InLog { path: self.path.clone(), offset: self.inline_at };
@@ -140,7 +158,7 @@ impl Layer {
             let parts = self.load_parts(repository, page)?;
             Ok(parts.into_iter().map(|used| Arc::new(used.part)).collect())
         })?;
-        Ok(parts[number as usize % PAGE_PARTS].clone())
+        parts.get(number as usize % PAGE_PARTS).cloned().ok_or_else(|| corrupt(&self.path))
     }
 
     /// Every part that the index names, read from the store.

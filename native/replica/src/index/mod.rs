@@ -2,10 +2,13 @@
 //! in the root itself, and a reader fetches the others when it needs them.
 
 pub(crate) mod builder;
+pub(crate) mod fuzz;
 pub(crate) mod layer;
 pub(crate) mod runs;
 #[cfg(test)]
 mod synthetic;
+#[cfg(test)]
+mod tests;
 mod v1;
 
 use std::collections::{BTreeMap, HashMap};
@@ -15,10 +18,17 @@ use serde::{Deserialize, Serialize};
 
 use self::runs::Run;
 use crate::format::Salt;
-use crate::format::part::Part;
+use crate::format::part::{PART_BLOCKS, Part};
 
 const PAGE_RUNS: usize = 2048;
 const PAGE_PARTS: usize = 512;
+/// Sealed or not. A page of parts with the longest names has less than 200 KiB.
+const PAGE_BYTES_MAX: usize = 1 << 20;
+
+/// Whether a part can have `count` slots from `slot` on.
+fn fits_a_part(slot: u32, count: u64) -> bool {
+    count.saturating_add(slot.into()) <= PART_BLOCKS as u64
+}
 
 #[derive(Default, Deserialize, Serialize)]
 pub(crate) struct Root {
@@ -92,34 +102,22 @@ impl RunColumns {
     /// `None` if the columns do not fit each other.
     fn runs(&self) -> Option<Vec<Run<u32>>> {
         let (mut runs, mut end) = (Vec::with_capacity(self.gaps.len()), 0);
-        let (mut next_slots, mut slots) = (vec![0; self.parts.len()], self.slots.iter());
+        let (mut next_slots, mut slots) = (vec![0_i32; self.parts.len()], self.slots.iter());
         for ((gap, length), source) in self.gaps.iter().zip(&self.lengths).zip(&self.sources) {
-            let blocks = end + gap..end + gap + length;
+            let start = gap.checked_add(end)?;
+            let blocks = start..start.checked_add(*length)?;
             end = blocks.end;
             let Some(position) = (*source as usize).checked_sub(1) else {
                 runs.push((blocks, None));
                 continue;
             };
-            let slot = next_slots.get(position)? + slots.next()?;
+            let slot = next_slots.get(position)?.checked_add(*slots.next()?)?;
+            if !fits_a_part(slot.try_into().ok()?, *length) {
+                return None;
+            }
             next_slots[position] = slot + *length as i32;
             runs.push((blocks, Some((self.parts[position], slot as u32))));
         }
         Some(runs)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn columns_keep_zeros_gaps_and_slots_that_go_backwards() {
-        let runs = [
-            (7..9, Some((900_000, 8000))),
-            (9..1 << 40, None),
-            (1 << 41..(1 << 41) + 3, Some((0, 0))),
-            (1 << 42..(1 << 42) + 1, Some((900_000, 2))),
-        ];
-        assert_eq!(RunColumns::of(&runs).runs(), Some(runs.to_vec()));
     }
 }

@@ -83,7 +83,7 @@ fn indexes_of_two_tebibytes() -> Result<()> {
     for (sequence, writes) in (OTHER_OBJECTS + 1..).zip(chain) {
         let path = format!("{}/{}-{base}-0-1", branch.folder("log"), plain_name(sequence));
         let body = Body { index: index(&branch, writes, writes == full)?, inline: Vec::new() };
-        repository.store.put(&path, repository.sealed(&path, &head, &body))?;
+        repository.store.put(&path, repository.sealed(&path, &head, &body)?)?;
         (head, base) = (head.next(), sequence.to_string());
     }
     Ok(())

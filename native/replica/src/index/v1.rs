@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::Root;
 use super::builder::IndexBuilder;
 use super::layer::Layer;
 use super::runs::Source;
+use super::{Root, fits_a_part};
 use crate::error::{Context, DAMAGED, Result};
 use crate::format::keys::KeyId;
 use crate::format::part::{Location, Part};
@@ -60,7 +60,7 @@ impl JsonPart {
             block_count: self.block_count,
             digests_at: self.table_at,
             table_at: self.table_at,
-            bytes: self.table_at + self.table_bytes,
+            bytes: self.table_at.checked_add(self.table_bytes)?,
             is_scattered: false,
         })
     }
@@ -72,9 +72,14 @@ pub(super) fn read(repository: &Repository, path: &str, json: &[u8]) -> Result<R
     let parts = parts.ok_or_else(|| corrupt(path))?;
     let mut builder = IndexBuilder::in_memory(repository);
     for (volume, runs) in index.volumes {
+        let mut end = 0;
         for (start, count, source) in runs {
-            let source = source.map(|(part, slot)| (parts[part as usize].salt, slot));
-            builder.push(&volume, (start..start + count, source))?;
+            end = start.checked_add(count).filter(|_| start >= end).ok_or_else(|| corrupt(path))?;
+            let source = source.map(|(part, slot)| match parts.get(part as usize) {
+                Some(part) if fits_a_part(slot, count) => Ok((part.salt, slot)),
+                _ => Err(corrupt(path)),
+            });
+            builder.push(&volume, (start..end, source.transpose()?))?;
         }
     }
     builder.into_root(&parts.into_iter().map(|part| (part.salt, Arc::new(part))).collect())

@@ -50,7 +50,8 @@ impl Inventory {
                 holders.push(Holder { branch, entry, salt: layer.salt, parts: salts });
                 for UsedPart { part, used_blocks } in used {
                     let sum = parts.entry(part.salt).or_insert(UsedPart { part, used_blocks: 0 });
-                    sum.used_blocks = sum.part.block_count.min(sum.used_blocks + used_blocks);
+                    let used_blocks = sum.used_blocks.saturating_add(used_blocks);
+                    sum.used_blocks = sum.part.block_count.min(used_blocks);
                 }
             }
             Ok(())

@@ -95,10 +95,10 @@ impl Folder {
     }
 
     pub(super) fn save(&self, state: &State) -> Result<()> {
-        let number = self.last_state().map_or(1, |(number, _)| number + 1);
+        let number = self.last_state().map_or(1, |(number, _)| number.saturating_add(1));
         let path = self.path(&format!("{STATE}{}", plain_name(number)));
         let store = &self.repository.store;
-        store.create(&path, self.repository.sealed(&path, state, &Body::default()))?;
+        store.create(&path, self.repository.sealed(&path, state, &Body::default())?)?;
         store.delete_leftovers(self.named(STATE).map(|(_, one)| one.clone()).collect())
     }
 

@@ -6,6 +6,7 @@ mod bandwidth;
 mod control;
 mod deadline;
 mod deletion;
+pub(crate) mod fuzz;
 mod listing;
 mod object_lock;
 mod past;
@@ -79,6 +80,16 @@ fn listed(meta: &ObjectMeta) -> Listed {
 fn is_denial(cause: &StoreError) -> bool {
     matches!(cause, StoreError::PermissionDenied { .. } | StoreError::Unauthenticated { .. })
         || ["code: 401 ", "code: 403 "].iter().any(|text| cause.to_string().contains(text))
+}
+
+/// Adds a piece of an answer, whose body may be longer than its headers say.
+fn append(body: &mut Vec<u8>, piece: &[u8], bytes_max: usize) -> object_store::Result<()> {
+    if body.len() + piece.len() > bytes_max {
+        let source = format!("the answer is longer than {bytes_max} bytes").into();
+        return Err(StoreError::Generic { store: "limit", source });
+    }
+    body.extend_from_slice(piece);
+    Ok(())
 }
 
 impl Store {
@@ -291,7 +302,7 @@ impl Store {
             bytes.reserve_exact(length as usize);
             while let Some(piece) = self.link.wait(0, pieces.try_next()).await? {
                 self.link.note_progress();
-                bytes.extend_from_slice(&piece);
+                append(&mut bytes, &piece, length as usize)?;
             }
         } else {
             bytes = self.link.wait(length, answer.bytes()).await?.into();

@@ -16,13 +16,13 @@ use crate::error::{Context, Error, INVALID, REFUSED, Result, fail};
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct DefaultLock {
     pub(crate) mode: String,
-    days: u64,
-    years: u64,
+    days: u32,
+    years: u16,
 }
 
 impl DefaultLock {
     pub(crate) fn days(&self) -> u64 {
-        self.days + 365 * self.years
+        u64::from(self.days) + 365 * u64::from(self.years)
     }
 }
 
@@ -44,6 +44,16 @@ struct Retention {
     retain_until_date: String,
 }
 
+pub(super) fn parse_default_lock(url: &str, body: &str) -> Result<DefaultLock> {
+    let found: Configuration = quick_xml::de::from_str(body).context(REFUSED, url)?;
+    Ok(found.rule.default_retention)
+}
+
+pub(super) fn parse_retention_ms(body: &str) -> Option<u64> {
+    let found: Retention = quick_xml::de::from_str(body).ok()?;
+    Some(DateTime::parse_from_rfc3339(&found.retain_until_date).ok()?.timestamp_millis() as u64)
+}
+
 fn s3(backend: &Backend) -> Result<&Bucket> {
     match &backend.bucket {
         Some(bucket) if matches!(bucket.provider, Provider::S3 { .. }) => Ok(bucket),
@@ -58,14 +68,12 @@ impl Store {
         let bucket = s3(&backend)?;
         let request = Request::get(format!("{}?object-lock=", bucket.address)).body(String::new());
         let Some(body) = self.send(bucket, request)? else { return Ok(DefaultLock::default()) };
-        let found: Configuration = quick_xml::de::from_str(&body).context(REFUSED, &self.url)?;
-        Ok(found.rule.default_retention)
+        parse_default_lock(&self.url, &body)
     }
 
     fn locked_until_ms(&self, bucket: &Bucket, address: &str) -> Option<u64> {
         let body = self.send(bucket, Request::get(address).body(String::new())).ok()??;
-        let found: Retention = quick_xml::de::from_str(&body).ok()?;
-        Some(DateTime::parse_from_rfc3339(&found.retain_until_date).ok()?.timestamp_millis() as u64)
+        parse_retention_ms(&body)
     }
 
     /// Locks an object at least until then. False if it is gone.

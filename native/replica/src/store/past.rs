@@ -42,7 +42,7 @@ impl Past {
 }
 
 /// Keys that cut what follows `key` in a log into slices; `None` in any other folder.
-fn slice_ends(prefix: &str, key: &str) -> Option<Vec<String>> {
+pub(super) fn slice_ends(prefix: &str, key: &str) -> Option<Vec<String>> {
     let digits = key.strip_prefix(prefix).filter(|_| prefix.ends_with("/log/"))?.split('-').next()?;
     let (from, width) = (digits.parse::<u64>().ok()?, digits.len());
     let ends = (1..=REQUESTS as u64).map(|count| {

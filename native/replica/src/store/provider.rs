@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::TryStreamExt;
 use http::{Request, StatusCode};
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, AwsAuthorizer};
 use object_store::azure::{AzureAuthorizer, AzureConfigKey, MicrosoftAzure, MicrosoftAzureBuilder};
@@ -10,13 +11,15 @@ use object_store::client::{HttpClient, HttpConnector, HttpRequest, ReqwestConnec
 use object_store::gcp::{GoogleCloudStorage, GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::{ClientOptions, Error as StoreError};
 
-use super::Store;
 use super::backend::Bucket;
 use super::listing::PAGE_BYTES;
+use super::{Store, append};
 use crate::error::{Context, INVALID, Result};
 use crate::threads::lock;
 
 const RETRIES_MAX: u32 = 5;
+/// The longest real answer is a page of 5,000 versions from Azure.
+const ANSWER_BYTES_MAX: usize = 32 << 20;
 
 /// Keeps the last client that a builder makes. That is the bucket's, with the user's options.
 #[derive(Clone, Debug, Default)]
@@ -103,7 +106,11 @@ impl Bucket {
         let client = lock(&self.client.0).clone().ok_or_else(|| failed("no HTTP client"))?;
         self.provider.sign(&mut request).await?;
         let (head, body) = client.execute(request).await.map_err(failed)?.into_parts();
-        Ok((head.status, String::from_utf8_lossy(&body.bytes().await.map_err(failed)?).into()))
+        let (mut pieces, mut bytes) = (body.bytes_stream(), Vec::new());
+        while let Some(piece) = pieces.try_next().await.map_err(failed)? {
+            append(&mut bytes, &piece, ANSWER_BYTES_MAX)?;
+        }
+        Ok((head.status, String::from_utf8_lossy(&bytes).into()))
     }
 
     async fn send(&self, request: &HttpRequest) -> object_store::Result<String> {

@@ -46,7 +46,7 @@ fn given(query: impl IntoIterator<Item = (&'static str, String)>) -> Query {
     query.into_iter().filter(|(_, value)| !value.is_empty()).collect()
 }
 
-fn s3_page(body: &str) -> Result<Page> {
+pub(super) fn s3_page(body: &str) -> Result<Page> {
     #[derive(Default, Deserialize)]
     #[serde(default, rename_all = "PascalCase")]
     struct Entry {
@@ -82,7 +82,7 @@ fn s3_page(body: &str) -> Result<Page> {
 }
 
 /// Azure does not tell when a blob was deleted.
-fn azure_page(body: &str) -> Result<Page> {
+pub(super) fn azure_page(body: &str) -> Result<Page> {
     #[derive(Default, Deserialize)]
     #[serde(default)]
     struct Properties {
@@ -123,7 +123,7 @@ fn azure_page(body: &str) -> Result<Page> {
     })
 }
 
-fn google_page(body: &str) -> Result<Page> {
+pub(super) fn google_page(body: &str) -> Result<Page> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
     struct Item {

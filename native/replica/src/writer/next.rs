@@ -5,8 +5,10 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::draft::Draft;
-use crate::error::{Context, FILES, Result};
-use crate::format::{BLOCK, BLOCK_BYTES, Head, file_volume};
+use crate::error::{Context, FILES, INVALID, Result};
+use crate::format::{
+    BLOCK, BLOCK_BYTES, FILE_BYTES_MAX, Head, VOLUME_BYTES_MAX, check_size, file_volume,
+};
 use crate::repository::checked;
 
 /// Smaller side files are hashed at every commit, whatever their timestamps say.
@@ -38,6 +40,7 @@ impl Next {
     }
 
     pub(super) fn resize(&mut self, disk: &str, bytes: u64) -> Result<()> {
+        check_size(INVALID, disk, bytes, VOLUME_BYTES_MAX)?;
         let before = self.disks.insert(checked(disk)?.into(), bytes).unwrap_or(0);
         self.draft.zero(disk, bytes.div_ceil(BLOCK)..before.div_ceil(BLOCK));
         Ok(())
@@ -51,6 +54,7 @@ impl Next {
 
     fn take_file(&mut self, name: &str, path: &Path) -> Result<()> {
         let meta = path.metadata().context(FILES, path.display())?;
+        check_size(INVALID, path.display(), meta.len(), FILE_BYTES_MAX)?;
         let stamp = (meta.ino(), meta.ctime(), meta.ctime_nsec());
         let is_known = self.files.contains_key(name) && self.stamps.get(name) == Some(&stamp);
         if is_known && meta.len() > ALWAYS_HASHED_BYTES {

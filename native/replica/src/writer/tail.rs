@@ -71,7 +71,8 @@ impl Tail {
         if self.lost.is_none() {
             let path = self.branch.path(self.sequence + 1);
             let object = self.branch.repository.sealed(&path, &head, body);
-            self.pending = Some((head, object));
+            // The draft is cleared by now. If the writer went on, later points would lack it.
+            self.pending = Some((head, object.expect("an object within the format's limits")));
         }
         self.settle()
     }

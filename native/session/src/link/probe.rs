@@ -32,6 +32,8 @@ const SETTLING_PART: f64 = 0.3;
 const POLL_EVERY: Duration = Duration::from_millis(5);
 /// Pages of a frame: a thin link has to show some of them within the time, a fast one wants many.
 const FRAME_PAGES: usize = 16;
+/// No lane sends more, so no target can acknowledge more.
+const FRAME_COUNT_MAX: u64 = BYTES_MAX / (FRAME_PAGES * PAGE_BYTES) as u64;
 /// A target says how far it is at most so often.
 const ACKNOWLEDGE_EVERY: Duration = Duration::from_millis(2);
 /// Lanes that wait for less than this part of the time are held up by the hosts as well: encoding
@@ -118,7 +120,7 @@ fn fill(lane: Lane, bytes_max: u64, filling: Duration, tally: &Arc<Tally>) -> Re
     let counted = tally.clone();
     start("gauge-told", move || {
         let mut before = 0;
-        while let Ok((sequence, Frame::Applied)) = frames.next() {
+        while let Ok((sequence @ ..=FRAME_COUNT_MAX, Frame::Applied)) = frames.next() {
             let news = sequence.saturating_sub(before) * (FRAME_PAGES * PAGE_BYTES) as u64;
             counted.applied_bytes.fetch_add(news, Ordering::Relaxed);
             before = before.max(sequence);
