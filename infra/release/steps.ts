@@ -1,5 +1,6 @@
 /** What a release runs. A step is the unit that is resumed, so long work is cut into many. */
 import { globSync } from 'node:fs';
+import { basename } from 'node:path';
 import { victims } from '../../lab/faults/cells.ts';
 import { filesWithLongCases } from './long-cases.ts';
 import type { Line } from './record.ts';
@@ -58,8 +59,11 @@ const scriptOfFolder: Readonly<Record<string, string>> =
 
 export const stepOfTest = (file: string): string => file.replaceAll(/^test\/|\.test\.ts$/g, '');
 
-/** These judge rates or shares of the CPU, or change the whole machine. */
-const testsThatRunAlone = /\/(bench-peers|cpu-share|huge-pages|link-use|rust-ignored|throttle)\./;
+/** These judge rates or shares of the CPU, or occupy the whole machine. */
+const testsThatRunAlone = [
+  'bench-peers', 'cpu-share', 'direct-io', 'huge-pages', 'link-use', 'move-eta', 'rust-ignored',
+  'scale', 'throttle',
+];
 /** It runs unit tests against its mutants. */
 const testOfTests = 'test/long/code-mutants.test.ts';
 
@@ -69,7 +73,8 @@ function testSteps(root: string): Step[] {
   return [...filesWithLongCases(root), ...whole].map((file) => ({
     name: stepOfTest(file),
     command: `${scriptOfFolder[file.split('/')[1]!] ?? 'test:long'} ${file}`,
-    sharesMachine: !testsThatRunAlone.test(file), ...file !== testOfTests && { testFiles: [file] },
+    sharesMachine: !testsThatRunAlone.includes(basename(file, '.test.ts')),
+    ...file !== testOfTests && { testFiles: [file] },
   }));
 }
 

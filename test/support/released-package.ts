@@ -1,5 +1,5 @@
 /** The .deb of release 0.2.0, built by its own code from git. */
-import { join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { runCommand } from '../../lab/command.ts';
 import { buildMsMax, cachedFolder } from '../../lab/machines/cached-folder.ts';
 import { installationRoot } from '../../lib/installation.ts';
@@ -20,8 +20,9 @@ const script = `
     (await import('./infra/package/deb.ts')).buildDeb({ tree: '$0/tree', output: '$0' });"
   rm -r "$0/source" "$0/tree"`;
 
-export const releasedDeb = async (): Promise<string> => join(
-  await cachedFolder('released', [script], async (folder) => {
-    await runCommand(['env', '-C', installationRoot, 'sh', '-ec', script, folder, await releasedNative(commit)],
-      { timeoutMs: buildMsMax });
+export async function releasedDeb(): Promise<string> {
+  const native = await releasedNative(commit);
+  return join(await cachedFolder('released', [script, basename(dirname(native))], async (folder) => {
+    await runCommand(['env', '-C', installationRoot, 'sh', '-ec', script, folder, native], { timeoutMs: buildMsMax });
   }), 'novacron_0.2.0_amd64.deb');
+}
