@@ -5,6 +5,7 @@ import { Command } from 'commander';
 import { CodedError } from '../../contracts/failures.ts';
 import { count, minutes } from '../../lab/bench/options.ts';
 import { runCommandLine } from '../../lab/command-line.ts';
+import { sweepDeadLabs } from '../../lab/lab.ts';
 import { installationRoot as root } from '../../lib/installation.ts';
 import { tableRow } from '../../lib/table.ts';
 import { groupHeadings, groupRows, verdictOf } from './pages.ts';
@@ -61,6 +62,7 @@ program.command('run [steps...]', { isDefault: true })
     await runRelease({
       root, listSteps, only, stepMsMax, again: flags.again, jobCount: flags.jobs,
       signal: interrupt.signal, untilMs: Date.now() + (flags.minutes ?? Infinity) * 60_000,
+      clearUp: sweepDeadLabs,
       tell: (line) => void process.stderr.write(`${line}\n`),
     });
     const code = printStatus();

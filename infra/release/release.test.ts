@@ -43,7 +43,7 @@ afterEach(() => rmSync(root, { recursive: true }));
 const step = (name: string): Step => ({ name, command: `check ${name}` });
 const recordOf = (steps: Step[]) => recordNow({ root, listSteps: () => steps });
 async function run(steps: Step[], more: Partial<ReleaseRun> = {}) {
-  await runRelease({ root, listSteps: () => steps, only: [], again: false, jobCount: 1, untilMs: Infinity, stepMsMax: 600_000, signal: new AbortController().signal, tell() {}, ...more });
+  await runRelease({ root, listSteps: () => steps, only: [], again: false, jobCount: 1, untilMs: Infinity, stepMsMax: 600_000, signal: new AbortController().signal, tell() {}, async clearUp() {}, ...more });
   return recordOf(steps);
 }
 
@@ -109,10 +109,12 @@ it('keeps the evidence of a failure, and takes no second try for its cause', asy
 
 it('ends an interrupted step and leaves it due, but fails one that hangs', async () => {
   const interrupt = new AbortController();
-  const running = run([step('hang'), step('next')], { signal: interrupt.signal });
+  const clearUp = vi.fn();
+  const running = run([step('hang'), step('next')], { signal: interrupt.signal, clearUp });
   const pid = await vi.waitFor(() => read('build/pid').match(/\d+/)![0], 60_000);
   interrupt.abort();
   expect(await running).toMatchObject({ results: [], failures: [] });
+  expect(clearUp).toHaveBeenCalledOnce();
   expect(existsSync(`/proc/${pid}/exe`)).toBe(false);
   expect((await run([step('hang')], { stepMsMax: 1 })).failures).toMatchObject([{ problem: 'it did not end in time' }]);
 });

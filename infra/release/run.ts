@@ -27,6 +27,8 @@ export interface ReleaseRun {
   readonly untilMs: number;
   readonly stepMsMax: number;
   readonly signal: AbortSignal;
+  /** After each step. An interrupted test leaves its guests running, which would slow the next. */
+  readonly clearUp: () => Promise<unknown>;
   readonly tell: (line: string) => void;
 }
 
@@ -124,7 +126,8 @@ export async function runRelease(run: ReleaseRun): Promise<void> {
       if (errors.length > 0 || run.signal.aborted || Date.now() > run.untilMs) return;
       run.tell(`${begunCount += 1} of ${due.length}: ${step.name}`);
       // The other steps still end and are recorded.
-      await runStep(run, step, common).catch((error: unknown) => errors.push(error));
+      await runStep(run, step, common).finally(run.clearUp)
+        .catch((error: unknown) => errors.push(error));
     });
   }
   if (errors.length > 0) throw errors[0];
