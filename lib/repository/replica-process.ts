@@ -12,7 +12,7 @@ import { PendingCalls } from '../rpc/pending-calls.ts';
 import { errorOf, type WireFailure } from '../rpc/wire-failure.ts';
 import { withSharingUmask } from './shared-directory.ts';
 
-/** The same limit as in native/replica/src/main.rs. */
+/** The same limit as in native/replica/src/lib.rs. */
 const frameBytesMax = 64 << 20;
 
 interface Reply {

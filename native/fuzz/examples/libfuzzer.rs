@@ -15,11 +15,11 @@ const ALLOCATION_BYTES_MAX: usize = 256 << 20;
 
 struct Bounded;
 
-// SAFETY: the system's allocator, or null, which says that there is no memory.
+// SAFETY: the system's allocator. It aborts because `try_reserve` would hide a null.
 unsafe impl GlobalAlloc for Bounded {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         if layout.size() > ALLOCATION_BYTES_MAX {
-            return std::ptr::null_mut();
+            process::abort();
         }
         // SAFETY: the caller's promises are passed on.
         unsafe { System.alloc(layout) }
@@ -27,7 +27,7 @@ unsafe impl GlobalAlloc for Bounded {
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         if layout.size() > ALLOCATION_BYTES_MAX {
-            return std::ptr::null_mut();
+            process::abort();
         }
         // SAFETY: as above.
         unsafe { System.alloc_zeroed(layout) }
