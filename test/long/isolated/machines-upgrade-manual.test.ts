@@ -116,8 +116,8 @@ describeInLab('a cluster of release 0.2.0, upgraded as the manual says', () => {
 
   it('finishes the running workflow, runs the schedule and stores a point, through the old CLI', async () => {
     for (const [command, shown] of Object.entries({
-      'backup web': /web/, 'rollout approve waiting': /waiting/, 'rollout watch waiting': /completed/,
-      'schedule list': /leap-day/, 'schedule trigger leap-day --watch': /h1/, 'vm list': /web.*h1/,
+      'backup web': /^point /, 'rollout approve waiting': /waiting/, 'rollout watch waiting': /completed/,
+      'schedule list': /leap-day/, 'schedule trigger leap-day --watch': /: completed/, 'vm list': /web.*h1/,
       'token list': /old-operator/, 'vm snapshot list web': /before/, 'status': /h2/,
     })) {
       const output = await printed(h1, `${oldCli} ${command}`);
