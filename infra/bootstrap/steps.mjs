@@ -256,7 +256,7 @@ const benchSteps = (args) => [
 
 const guestCopyTests = ['guests/adopted', 'guests/copies'];
 
-/** What isolated long tests would otherwise download on first use. */
+/** What isolated long tests would otherwise fetch from a Debian mirror on first use. */
 const mirrorSteps = [
   { ...libguestfsStep, tests: ['guest-files', 'ransomware-demo', ...guestCopyTests] },
   {
@@ -277,20 +277,26 @@ const mirrorSteps = [
     tests: ['machines-kvm', 'libvirt/apparmor'], run: runScript('lab/machines/emulated/kernel.ts'),
   },
   {
-    name: 'programs of release 0.2.0', after: ['guest image', 'function sandbox'],
-    tests: ['machines-package', 'machines-promotion', 'machines-upgrade', 'machines-upgrade-group',
-      'machines-upgrade-manual', 'released-programs'],
-    run: runScript('test/support/released-native.ts'),
-  },
-  {
     name: 'Debian guest', after: ['guest image'],
     tests: ['cloud-debian', 'libvirt-debian', 'dns/plans', 'console/addresses', ...guestCopyTests],
     run: runScript('lab/debian-guest/image.ts'),
   },
 ];
 
+const releasedProgramsStep = {
+  name: 'programs of release 0.2.0', after: ['guest image', 'function sandbox'],
+  tests: [
+    'migration-series', 'offline-migration', 'released-file-transfer', 'shared-volumes',
+    'isolated/released-programs',
+    ...['package', 'promotion', 'upgrade', 'upgrade-group', 'upgrade-manual']
+      .map((name) => `isolated/machines-${name}`),
+  ],
+  run: runScript('test/support/released-native.ts'),
+};
+
 const longTestSteps = (filters) => [
   ...mirrorSteps.filter(({ tests }) => selectsIsolatedTest(filters, tests)),
+  ...selectsLongTest(filters, releasedProgramsStep.tests) ? [releasedProgramsStep] : [],
   ...integrationTestSteps(filters),
   ...selectsLongTest(filters, ['training']) ? [trainingStep] : [],
 ];

@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { runCommand } from '../../lab/command.ts';
 import type { ProcessSpec } from '../../lab/processes.ts';
 import { installationRoot } from '../../lib/installation.ts';
+import { releasedNative } from './released-native.ts';
 
 const copied = ['contracts', 'placement', 'lib', 'client', 'activities', 'runners', 'workflows',
   'build/workflows.js', 'package.json'];
@@ -49,12 +50,13 @@ export async function installEarlierBuild(folder: string): Promise<string> {
   return folder;
 }
 
-/** Installs the TypeScript of release 0.2.0 from git, with this build's native programs. */
+/** Installs release 0.2.0 from git, with this build's npm packages. */
 export async function installRelease(folder: string): Promise<string> {
   await mkdir(join(folder, 'build'), { recursive: true });
   await runCommand(['sh', '-c', 'git -C "$0" archive deeae5f1 -- . ":!native" | tar -x -C "$1"',
     installationRoot, folder]);
-  for (const name of shared) await symlink(join(installationRoot, name), join(folder, name));
+  await symlink(join(installationRoot, 'node_modules'), join(folder, 'node_modules'));
+  await symlink(await releasedNative('deeae5f1'), join(folder, 'native'));
   return folder;
 }
 
