@@ -14,6 +14,9 @@ const ofTable =
   new RegExp(`^\\w+ (\\w+) (?:${gateTable}|${firewallTable}|${uidTable})(?: (.*))?$`);
 const transactionEnd = /^# new generation \d+ by process (\d+)/;
 
+export const endsTransaction = (line: string): boolean => transactionEnd.test(line);
+export const isOverflow = (line: string): boolean => line.startsWith('# ERROR');
+
 const marks = ['repair', 'session'] as const;
 type Mark = typeof marks[number];
 
@@ -51,7 +54,7 @@ export class NftChanges {
   take(line: string): void {
     const [, pid] = transactionEnd.exec(line) ?? [];
     if (pid !== undefined) return this.#end(pid);
-    if (line.startsWith('# ERROR')) return this.#listener.onOverflow();
+    if (isOverflow(line)) return this.#listener.onOverflow();
     if (line.startsWith('delete table ') && ofTable.test(line)) {
       // The rest of a reload takes the monitor seconds if the ruleset has a large set.
       this.#touched.add('table');

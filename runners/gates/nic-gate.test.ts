@@ -4,6 +4,8 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { MonitorProcess } from './monitor-process.ts';
+import { endsTransaction, isOverflow } from './nft-changes.ts';
 import { NicGate, type NicGateOptions } from './nic-gate.ts';
 
 const tag = `ncg${process.pid % 100000}`;
@@ -118,6 +120,39 @@ describe.skipIf(lacking !== null)('NIC gate', () => {
     await gate.shut({ ...nic, macAddress: '52:54:00:00:00:99' });
     gate.close();
   }, 30_000);
+
+  const nftPids = (): string[] => ip('netns', 'pids', host).match(/\d+/g) ?? [];
+
+  test('replaces its leaking nft processes without a loss, and still sees a foreign change', async () => {
+    const gate = await watchingGate({ changesPerProcess: 8 });
+    const first = nftPids();
+    expect(first.length).toBeGreaterThanOrEqual(2);
+    await vi.waitFor(async () => {
+      await gate.admit(nic, { leaseMs: 60_000 });
+      expect(nftPids().filter((pid) => first.includes(pid))).toEqual([]);
+    }, patiently);
+    expect(await gate.isUnchangedSince(0)).toBe(true);
+    await repaired(gate, () => nft('flush table bridge novacron'));
+    await gate.shut(nic);
+  }, 60_000);
+
+  test('a monitor that is replaced again and again reports each transaction once', async () => {
+    const gate = await watchingGate();
+    const [seen, pids, onEnd] = [[] as number[], new Set<string>(), vi.fn()];
+    const onLine = (line: string) => endsTransaction(line) && seen.push(Number(line.split(' ')[3]));
+    const monitor = new MonitorProcess([...enter, 'nft', 'monitor'], { onLine, onEnd },
+      { lineCount: 40, isCheckpoint: endsTransaction, isOverflow });
+    onTestFinished(() => monitor.close());
+    await vi.waitFor(async () => {
+      await Promise.all([1, 2, 3].map(() => gate.admit(nic, { leaseMs: 60_000 })));
+      for (const pid of nftPids()) pids.add(pid);
+      expect(pids.size).toBeGreaterThan(9);
+    }, patiently);
+    expect(seen.length).toBeGreaterThan(20);
+    expect(seen).toEqual(seen.map((_, at) => seen[0]! + at));
+    expect(onEnd).not.toHaveBeenCalled();
+    await gate.shut(nic);
+  }, 60_000);
 
   test('a lease ends by itself, and a renewal lengthens it without a gap', async () => {
     const gate = await watchingGate();

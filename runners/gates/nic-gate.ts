@@ -21,7 +21,7 @@ import { readChecked } from '../hypervisor/durable-file.ts';
 import { CardFilters } from './firewall/card-filters.ts';
 import { readLinks } from './links.ts';
 import { MonitorProcess } from './monitor-process.ts';
-import { NftChanges } from './nft-changes.ts';
+import { endsTransaction, isOverflow, NftChanges } from './nft-changes.ts';
 import { NftSession, NftSilence } from './nft-session.ts';
 import {
   admission, applyInBulk, elementShape, elementsOf, elementText, listElements, pausing, removal,
@@ -43,12 +43,17 @@ export interface NicGateOptions {
   readonly recordPath?: string;
   /** The users to keep off the host's own network. */
   readonly vmUids?: VmUids;
+  /** After about so many changes, both nft processes are replaced. */
+  readonly changesPerProcess?: number;
   readonly log?: Pick<Logger, 'warn' | 'error'>;
 }
 
 const leaseMsMax = 3600_000;
 /** Restored leases are shorter by this, because the kernel counts from the end of the repair. */
 const repairMsExpected = 200;
+/** For each renewed lease, `nft -i` 1.0.6 leaks 0.6 KiB and `nft monitor` 2 KiB. */
+const defaultChangesPerProcess = 5_000;
+const linesPerChange = 5;
 const echoMsMax = 10_000;
 const retryMs = { first: 25, max: 2_000 };
 const recordShape = z.object({ version: z.literal(1), elements: z.array(elementShape) });
@@ -71,6 +76,8 @@ export class NicGate {
   #lastFailure = '';
   #monitoring: 'unconfirmed' | 'confirmed' | 'closed' = 'unconfirmed';
   #lossCount = 0;
+  #changeCount = 0;
+  readonly #changesPerProcess: number;
   readonly #echoes = { sent: 0, seen: 0 };
   #turn: Promise<unknown> = Promise.resolve();
   #recording = Promise.resolve();
@@ -78,6 +85,7 @@ export class NicGate {
   private constructor(options: NicGateOptions) {
     this.#options = options;
     this.#enter = options.enter ?? [];
+    this.#changesPerProcess = options.changesPerProcess ?? defaultChangesPerProcess;
     this.#session = new NftSession([...this.#enter, 'nft']);
     this.#changes = new NftChanges(randomBytes(6).toString('hex'), {
       isOurs: (tap) => this.#taps.has(tap) || this.filters.has(tap),
@@ -95,6 +103,9 @@ export class NicGate {
     this.#monitor = new MonitorProcess([...this.#enter, 'nft', 'monitor'], {
       onLine: (line) => this.#changes.take(line),
       onEnd: (reason) => this.#loseMonitor(reason),
+    }, {
+      lineCount: this.#changesPerProcess * linesPerChange,
+      isCheckpoint: endsTransaction, isOverflow,
     });
   }
 
@@ -218,11 +229,20 @@ export class NicGate {
 
   /** The table may be gone before the monitor has said so. */
   #change(statements: () => readonly string[]): Promise<void> {
-    return this.#inTurn(() => this.#session.apply(statements()).catch(async (error: unknown) => {
+    const done = this.#inTurn(() => this.#session.apply(statements()).catch(async (error) => {
       this.#distrust(String(error));
       await this.#restore();
       await this.#session.apply(statements());
     }));
+    if ((this.#changeCount += 1) % this.#changesPerProcess === 0) this.#replaceSession();
+    return done;
+  }
+
+  #replaceSession(): void {
+    this.#inTurn(() => {
+      this.#session.close();
+      return this.#session.apply(this.#changes.mark('session'));
+    }).catch((error: unknown) => this.#distrust(String(error)));
   }
 
   #loseMonitor(reason: string): void {
