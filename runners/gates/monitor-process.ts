@@ -4,6 +4,8 @@ import { Socket } from 'node:net';
 import { createInterface } from 'node:readline';
 
 const restartMs = { first: 50, max: 5_000 };
+/** A starting nft reads the ruleset again after each change, so on a busy host it can spin. */
+const successorSilenceMax = { ms: 10_000, lineCount: 1_000 };
 
 export interface MonitorListener {
   onLine(line: string): void;
@@ -20,13 +22,19 @@ export interface Recycling {
   isOverflow(line: string): boolean;
 }
 
+/** It runs beside the current process until both have printed the same checkpoint. */
+interface Successor {
+  readonly child: ChildProcess;
+  readonly lines: string[];
+  readonly since: { readonly ms: number; readonly lineCount: number };
+}
+
 export class MonitorProcess {
   readonly #argv: readonly string[];
   readonly #listener: MonitorListener;
   readonly #recycling: Recycling | undefined;
   #child: ChildProcess | null = null;
-  /** It runs beside the child until both have printed the same checkpoint. */
-  #successor: { readonly child: ChildProcess; readonly lines: string[] } | null = null;
+  #successor: Successor | null = null;
   #lastLine = '';
   #lineCount = 0;
   #timer: NodeJS.Timeout | undefined;
@@ -75,8 +83,10 @@ export class MonitorProcess {
     if (recycling === undefined) return this.#listener.onLine(line);
     if (child === this.#child) {
       if ((this.#lineCount += 1) % recycling.lineCount === 0) {
-        this.#successor ??= { child: this.#spawn(), lines: [] };
+        const since = { ms: performance.now(), lineCount: this.#lineCount };
+        this.#successor ??= { child: this.#spawn(), lines: [], since };
       }
+      if (this.#successor !== null && this.#isStuck(this.#successor)) this.#dropSuccessor();
       this.#lastLine = line;
       this.#listener.onLine(line);
     } else if (child === this.#successor?.child) {
@@ -84,6 +94,11 @@ export class MonitorProcess {
       if (isFull || recycling.isOverflow(line)) this.#dropSuccessor();
     }
     if (line === this.#lastLine && recycling.isCheckpoint(line)) this.#handOverAt(line);
+  }
+
+  #isStuck({ lines, since }: Successor): boolean {
+    return lines.length === 0 && performance.now() - since.ms > successorSilenceMax.ms
+      && this.#lineCount - since.lineCount > successorSilenceMax.lineCount;
   }
 
   #handOverAt(checkpoint: string): void {

@@ -75,6 +75,8 @@ export class NftSession {
     const lost = (why: string): void => {
       if (this.#child === child) this.#lose(new CodedError('host/network', `nft: ${why}`));
     };
+    // First, because a process that has run out of file descriptors gets no pipes.
+    child.once('error', (error) => lost(error.message));
     child.stdout.resume();
     child.stderr.on('data', (chunk: Buffer) => {
       if (this.#child !== child) return;
@@ -83,7 +85,6 @@ export class NftSession {
       this.#take();
     });
     child.stdin.on('error', (error) => lost(error.message));
-    child.once('error', (error) => lost(error.message));
     child.once('close', (code) => lost(`ended with ${code}`));
     // The session must not keep the process alive: gates close by their timeouts.
     child.unref();

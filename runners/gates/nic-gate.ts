@@ -64,7 +64,7 @@ export class NicGate {
   readonly filters: CardFilters;
   readonly #options: NicGateOptions;
   readonly #enter: readonly string[];
-  readonly #session: NftSession;
+  #session: NftSession;
   readonly #changes: NftChanges;
   readonly #monitor: MonitorProcess;
   /** By their text. */
@@ -234,15 +234,24 @@ export class NicGate {
       await this.#restore();
       await this.#session.apply(statements());
     }));
-    if ((this.#changeCount += 1) % this.#changesPerProcess === 0) this.#replaceSession();
+    if ((this.#changeCount += 1) % this.#changesPerProcess === 0) void this.#replaceSession();
     return done;
   }
 
-  #replaceSession(): void {
-    this.#inTurn(() => {
-      this.#session.close();
-      return this.#session.apply(this.#changes.mark('session'));
-    }).catch((error: unknown) => this.#distrust(String(error)));
+  /** The new process starts out of turn, so that no lease waits for it. */
+  async #replaceSession(): Promise<void> {
+    const next = new NftSession([...this.#enter, 'nft']);
+    try {
+      await next.apply([]);
+      await this.#inTurn(async () => {
+        await next.apply(this.#changes.mark('session'));
+        this.#session.close();
+        this.#session = next;
+      });
+    } catch (error) {
+      this.#options.log?.warn({ error: String(error) }, 'nft could not be replaced');
+    }
+    if (this.#session !== next || this.#monitoring === 'closed') next.close();
   }
 
   #loseMonitor(reason: string): void {
