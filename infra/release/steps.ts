@@ -59,10 +59,10 @@ const scriptOfFolder: Readonly<Record<string, string>> =
 
 export const stepOfTest = (file: string): string => file.replaceAll(/^test\/|\.test\.ts$/g, '');
 
-/** These judge rates or shares of the CPU, or occupy the whole machine. */
+/** These judge deadlines, rates or shares of the CPU, or occupy the whole machine. */
 const testsThatRunAlone = [
-  'bench-peers', 'cpu-share', 'direct-io', 'huge-pages', 'link-use', 'move-eta', 'rust-ignored',
-  'scale', 'throttle',
+  'bench-peers', 'cpu-share', 'direct-io', 'huge-pages', 'lambda', 'link-use', 'move-eta',
+  'rust-ignored', 'scale', 'throttle',
 ];
 /** It runs unit tests against its mutants. */
 const testOfTests = 'test/long/code-mutants.test.ts';
