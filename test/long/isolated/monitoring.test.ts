@@ -31,7 +31,9 @@ describeInLab('a real Prometheus', () => {
     if (data === undefined) throw new Error(`${promQl}: ${reply}`);
     return data.result.map(({ metric, value }) => ({ metric, value: Number(value[1]) }));
   }
-  const firing = async (): Promise<string[]> => (await query('ALERTS{alertstate="firing"}'))
+  // With one VM and minutes of history, a single scrape during its start burns the error budget.
+  const alerts = 'ALERTS{alertstate="firing", alertname!="NovaCronAvailabilityBurnsFast"}';
+  const firing = async (): Promise<string[]> => (await query(alerts))
     .map(({ metric }) => `${metric['alertname']} ${metric['host'] ?? metric['vm']}`).toSorted();
 
   beforeAll(async () => {
