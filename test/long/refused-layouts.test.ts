@@ -86,7 +86,7 @@ describe.skipIf(lacking !== null)('a VMM with', () => {
     }, 'block node top has a backing file'],
     ['an NVMe controller', () => [
       ...plain, ...disk({}), '-device', 'nvme,id=nvme0,drive=disk,serial=1',
-    ], 'device nvme0 (nvme) writes memory unseen'],
+    ], 'QEMU cannot migrate NVMe (device nvme0); stop the VM to migrate it offline'],
     ['memory shared with others', () => [
       ...plain, ...memory('others'), '-device', 'ivshmem-plain,id=shared0,memdev=others',
     ], 'device shared0 (ivshmem-plain) writes memory unseen'],
