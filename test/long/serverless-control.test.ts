@@ -14,8 +14,10 @@ import type { StageGuest } from '../support/move-stage.ts';
 
 const execute = promisify(execFile);
 const invoker = fileURLToPath(new URL('../workflows/support/invoke-lambda.ts', import.meta.url));
-/** Two seconds of work: the function begins to end three seconds before its deadline. */
-const deadlineMs = 5_000;
+/** A busy machine takes 7 s to start the worker, and the last 3 s are for its shutdown. */
+const deadlineMs = 15_000;
+/** At this rate, the guest's data alone takes over three minutes. */
+const policy = { bandwidthBytesPerSecond: 350_000, deadlineMs: 400_000 };
 /** The build of the lab's control workers, which the function is an instance of. */
 const buildId = 'lab';
 
@@ -44,8 +46,7 @@ describeInLab('a control worker that is only invoked', () => {
     const before = await guest.begin();
     const target = await guest.otherHost();
     await stage.process('control').kill();
-    const { migration, outcome } = await stage.move({
-      vm: guest.vm, target: target.name, policy: { bandwidthBytesPerSecond: 1_500_000 } });
+    const { migration, outcome } = await stage.move({ vm: guest.vm, target: target.name, policy });
     const invocations = [];
     while (invocations.length < 5) invocations.push(await invoke());
     const { status } = await stage.client.workflow.getHandle(migration).describe();
