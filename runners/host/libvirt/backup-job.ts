@@ -2,7 +2,6 @@
 import { spawn } from 'node:child_process';
 import { stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CodedError } from '../../../contracts/failures.ts';
 import { installationRoot, scriptPath } from '../../../lib/installation.ts';
@@ -80,11 +79,18 @@ function startScript({ libvirt, uuid, directory, process }: JobPlace, words: rea
   child.stdin.on('error', () => undefined);
   child.stderr.on('data', (text: Buffer) => { said.stderr += String(text); });
   child.on('error', () => closed.resolve('lost')).on('close', () => closed.resolve('lost'));
-  createInterface(child.stdout).on('line', (line) => {
+  const take = (line: string): void => {
     if (line === 'open') opened.resolve(true);
     else if (line.startsWith('closed ')) closed.resolve(line.slice('closed '.length) as Verdict);
     else if (line.startsWith('unfrozen ')) said.freezeProblem ??= line.slice('unfrozen '.length);
     else said.lines.push(line);
+  };
+  // `readline` also ends a line at U+2028, with which a guest's error could forge the next one.
+  let rest = '';
+  child.stdout.setEncoding('utf8').on('data', (text: string) => {
+    const lines = (rest + text).split('\n');
+    rest = lines.pop() ?? '';
+    for (const line of lines) take(line);
   });
   /** The script goes on trying after that. */
   const inTime = async <T>(step: Promise<T>): Promise<T> => {

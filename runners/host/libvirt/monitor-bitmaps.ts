@@ -18,6 +18,18 @@ const blockNodes = z.array(z.object({
 type BlockNode = z.infer<typeof blockNodes>[number];
 type Call = readonly [command: string, args: object];
 
+const monitorReply = z.object({
+  return: z.unknown().optional(), error: z.object({ desc: z.string() }).optional(),
+});
+
+function understood<T>(read: () => T): T {
+  try {
+    return read();
+  } catch (error) {
+    throw new CodedError('libvirt/refused', "QEMU's monitor: its reply is malformed", error);
+  }
+}
+
 /** From libvirt 10 on, a raw image has no format node. */
 const nodeOf = (nodes: readonly BlockNode[], { layers: [top] }: DomainDisk) => ['format', 'storage']
   .flatMap((kind) => nodes.filter((node) => node['node-name'] === `libvirt-${top}-${kind}`))[0];
@@ -38,14 +50,15 @@ export class MonitorBitmaps {
     const replies = await libvirt.script(calls.map(([execute, args]) =>
       ['qemu-monitor-command', uuid, JSON.stringify({ execute, arguments: args })]));
     return replies.map((text) => {
-      const reply = JSON.parse(text) as { return?: unknown; error?: { desc: string } };
+      const reply = understood(() => monitorReply.parse(JSON.parse(text)));
       if (reply.error === undefined) return reply.return;
       throw new CodedError('libvirt/refused', `QEMU's monitor: ${reply.error.desc}`);
     });
   }
 
   async #nodes(): Promise<BlockNode[]> {
-    return blockNodes.parse((await this.#call([['query-named-block-nodes', { flat: true }]]))[0]);
+    const [nodes] = await this.#call([['query-named-block-nodes', { flat: true }]]);
+    return understood(() => blockNodes.parse(nodes));
   }
 
   /** The bytes that have changed, by target. A disk without the bitmap is left out. */
