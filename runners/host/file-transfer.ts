@@ -4,6 +4,7 @@
  */
 import type { FileHandle } from 'node:fs/promises';
 import { createServer, get, type IncomingMessage, type ServerResponse } from 'node:http';
+import { unescape } from 'node:querystring';
 import { PassThrough } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import type { TLSSocket } from 'node:tls';
@@ -85,12 +86,14 @@ export async function requestFile(
   socket.setTimeout(idleTimeoutMs, () => socket.destroy());
   const response = await new Promise<IncomingMessage>((resolve, reject) => {
     get({ createConnection: () => socket, path: url, signal }, resolve)
-      .on('error', (error) => reject(new CodedError('link/lost', `${from}: ${error.message}`)));
+      .on('error', (error) => reject(new CodedError('link/lost', `${from}: ${error.message}`)))
+      // Status 101 brings neither a response nor an error.
+      .on('close', () => reject(new CodedError('link/lost', `${from} did not answer`)));
   });
   if (response.statusCode === 200) return response;
   response.destroy();
   throw new CodedError(response.statusCode === 404 ? 'vm/image-refused' : 'link/lost',
-    `on ${from}, ${decodeURI(response.statusMessage ?? '')}`);
+    `on ${from}, ${unescape(response.statusMessage ?? '')}`);
 }
 
 /** Writes to a part of a file that reads as zeros, and leaves a hole if the data does too. */
@@ -100,15 +103,25 @@ export async function writeSparse(file: FileHandle, data: Buffer, offset: number
   if (bytesWritten < data.length) throw new CodedError('disk/full', "writing another host's file");
 }
 
-/** Writes the response durably from `offset` on, and returns the size of the file. */
+interface Receiving {
+  /** Of the whole file, once expanded. */
+  readonly bytesMax: number;
+  readonly offset?: number;
+  readonly onProgress?: (bytes: number) => void;
+}
+
+/** Writes the response durably from `offset` on. Returns the file's size, or null if too large. */
 export async function receiveFile(
   response: IncomingMessage, { isCompressed }: FileProtocol, file: FileHandle,
-  { offset = 0, onProgress }: { offset?: number; onProgress?: (bytes: number) => void } = {},
-): Promise<number> {
+  { bytesMax, offset = 0, onProgress }: Receiving,
+): Promise<number | null> {
   let position = offset;
+  let isTooLarge = false;
   const decoder = isCompressed ? createZstdDecompress({ chunkSize: mib }) : new PassThrough();
   await pipeline(response, decoder, async (chunks: AsyncIterable<Buffer>) => {
     for await (const chunk of chunks) {
+      isTooLarge = position + chunk.length > bytesMax;
+      if (isTooLarge) throw new RangeError('the file is too large');
       for (let rest = chunk; rest.length > 0;) {
         const part = rest.subarray(0, zeros.length - position % zeros.length);
         await writeSparse(file, part, position);
@@ -118,7 +131,13 @@ export async function receiveFile(
       }
       onProgress?.(position);
     }
+  }).catch((error: NodeJS.ErrnoException) => {
+    if (isTooLarge) return;
+    throw /^Z(STD)?_/.test(error.code ?? '')
+      ? new CodedError('link/lost', `another host's file is damaged: ${error.message}`, error)
+      : codedErrorOf(error);
   });
+  if (isTooLarge) return null;
   await file.truncate(position);
   await file.sync();
   return position;

@@ -24,6 +24,8 @@ import type { VmPaths } from './vm-directory.ts';
 
 /** Distribution initrds reach 200 MB. */
 export const bootFileBytesMax = 512 * 1024 * 1024;
+/** The size of the flash on Arm. That of a PC is smaller. */
+const variablesBytesMax = 64 * 1024 * 1024;
 const digestCountMax = 4_096;
 
 /** UEFI images without Secure Boot, as Debian, Ubuntu, Fedora, Arch and SUSE install them. */
@@ -190,6 +192,9 @@ export async function receiveBootFiles(
   const { boot, bootFiles, firmwareVarsBytes } = running;
   // An older source does not describe them.
   if (bootFiles === undefined) return installBootFiles(config, boot, home);
+  if ((firmwareVarsBytes ?? 0) > variablesBytesMax) {
+    throw new CodedError('preflight/boot-file', 'the UEFI variables take more than 64 MiB');
+  }
   for (const file of bootFiles) {
     const path = home.paths[file.name];
     const local = await findBootFile(config, boot, file);

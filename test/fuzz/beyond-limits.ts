@@ -2,11 +2,12 @@
 import { truncateSync } from 'node:fs';
 import { connect } from 'node:net';
 import { Readable } from 'node:stream';
-import { gzipSync } from 'node:zlib';
+import { gzipSync, zstdCompressSync } from 'node:zlib';
 import { fileWith, serve, serveHttp, tarOf } from './target.ts';
 import { folderOf } from './targets/clouds.ts';
 import { staging } from './targets/imports.ts';
 import { targets } from './targets/index.ts';
+import { fileAnswer } from './targets/transfers.ts';
 
 type Try = () => Promise<unknown>;
 const mib = 1 << 20;
@@ -124,6 +125,13 @@ export const beyondLimits: Readonly<Record<string, readonly [RegExp, Try]>> = {
     new (await import('../../runners/host/offline/nbd-writer.ts')).NbdWriter(await endlessSocket('\xff')).open()],
   'an endless frame of an offline migration': [/link\/lost.*limit \d+/, async () =>
     new (await import('../../runners/host/offline/file-link.ts')).FileLink(connect(await endlessSocket('\xff')) as never).next()],
+  'an image that expands': [/link\/lost.*announced 4 bytes/, give('transfer-answers', async () =>
+    fileAnswer(zstdCompressSync(Buffer.alloc(32 * mib))))],
+  'a long boot file': [/preflight\/boot-file.*than 4 bytes/, give('transfer-answers', async () =>
+    fileAnswer(Buffer.alloc(mib, 'kernel')))],
+  'a huge store of UEFI variables': [/preflight\/boot-file.*64 MiB/, async () =>
+    (await import('../../runners/hypervisor/boot-files.ts')).receiveBootFiles(
+      {} as never, { bootFiles: [], firmwareVarsBytes: 2 ** 53 } as never, {} as never)],
   'a long answer of guestfish': [/files\/helper.*8388608 bytes/, give('guestfish', () => `list-devices>${'a\n'.repeat(5 * mib)}`)],
   'a list of pieces that expands': [/cloud\/unknown-outcome.*256 MiB/, async () =>
     (await import('../../cloud-adapters/gcp/manifest.ts')).readManifest(folderOf(gzipBomb()), 'a')],

@@ -1,10 +1,12 @@
 /** Inputs that once crashed a target or got past a limit. */
 import { rmSync } from 'node:fs';
+import { zstdCompressSync } from 'node:zlib';
 import { afterAll, expect, it, vi } from 'vitest';
 import { CodedError } from '../../contracts/failures.ts';
 import { beyondLimits } from './beyond-limits.ts';
 import { outcomeOf, scratchPath } from './target.ts';
 import { targets } from './targets/index.ts';
+import { fileAnswer, fileFetchers } from './targets/transfers.ts';
 import { requireLinear } from './variants.ts';
 
 afterAll(() => rmSync(scratchPath(''), { recursive: true }));
@@ -21,6 +23,7 @@ it.each([
   ['trace-csv', [`a${' '.repeat(99_000)}a\n0 ${'1'.repeat(99_000)}a\n`.repeat(5)]],
   ['gcp-export', ['\0', '\0'.repeat(8), '[', '[null]', '[[0,0,-23,""]]', '[[0,0,11,""]]', '[[0,1,10,""]]']],
   ['gcp-manifest', ['stored [', 'stored a', 'manifest {}', 'manifest [[0]]', 'page ["manifests/w-1"]', 'page ["pieces/w/1e99.0"]']],
+  ['virsh-jobs', ['monitor {', 'monitor null', 'monitor {"error":null}', 'monitor {"return":1}']],
   ['short-texts', ['volumeGate ok', 'volumeGate ok a']],
 ])('%s refuses what it once failed on', async (name, inputs) => {
   const parser = await targets[name]!();
@@ -30,9 +33,20 @@ it.each([
 it.each([
   'a huge OVF manifest', 'XML of many elements', 'XML of many namespaces',
   'deep workflow input', 'an endless NBD reply', 'a call to Temporal of many fields',
+  'an image that expands', 'a long boot file', 'a huge store of UEFI variables',
 ])('refuses %s', async (name) => {
   const [refusal, provoke] = beyondLimits[name]!;
   await expect(provoke()).rejects.toThrow(refusal);
+});
+
+it.each(Object.entries({
+  'a broken escape': Buffer.from('HTTP/1.1 503 %\r\n\r\n'),
+  'another protocol': Buffer.from('HTTP/1.1 101 a\r\nconnection: upgrade\r\nupgrade: a\r\n\r\n'),
+  'data that is not compressed': fileAnswer(Buffer.from('data')),
+  'a long version': fileAnswer(zstdCompressSync('data'), { etag: '1'.repeat(300) }),
+  'no allocated size': fileAnswer(zstdCompressSync('data'), { 'allocated-bytes': 'a' }),
+}))('refuses an image from a host that answers with %s', async (_, answer) => {
+  await expect((await fileFetchers()).image(answer)).rejects.toMatchObject({ code: 'link/lost' });
 });
 
 it('reads an OVF with a long text that its patterns partly match', async () => {

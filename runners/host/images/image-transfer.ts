@@ -73,6 +73,19 @@ interface Wanted {
   readonly onProgress?: (path: string, part: number) => void;
 }
 
+/** The version becomes part of a file name. Failure: link/lost. */
+function announcementOf({ headers }: IncomingMessage, { from, path }: Wanted) {
+  const read = (name: string, form: RegExp): string => {
+    const text = String(headers[name]);
+    if (form.test(text)) return text;
+    throw new CodedError('link/lost', `${from} sent no valid ${name} for ${path}`);
+  };
+  return {
+    etag: read('etag', /^[\d-]{1,40}$/), sizeBytes: Number(read('image-bytes', /^\d{1,14}$/)),
+    allocatedBytes: Number(read('allocated-bytes', /^\d{1,14}$/)),
+  };
+}
+
 async function fetchImage(fetcher: Fetcher, wanted: Wanted): Promise<void> {
   const { vm, path, from, signal } = wanted;
   const request = (offset: number): Promise<IncomingMessage> =>
@@ -80,13 +93,13 @@ async function fetchImage(fetcher: Fetcher, wanted: Wanted): Promise<void> {
   const directory = dirname(requireImagePath(path, fetcher.config.imageDirectories));
   if (existsSync(path)) return;
   await mkdir(directory, { recursive: true, mode: 0o755 });
-  const { headers } = (await request(endOffset)).destroy();
-  const partPath = join(directory, `.${basename(path)}.${headers.etag?.replace(/[^\d-]/g, '')}`);
+  const { etag, sizeBytes, allocatedBytes } =
+    announcementOf((await request(endOffset)).destroy(), wanted);
+  const partPath = join(directory, `.${basename(path)}.${etag}`);
   const held = await stat(partPath).catch(() => ({ size: 0, blocks: 0 }));
   // Everything below the last boundary that the file exceeds was synced.
   const offset = Math.max(0, Math.ceil(held.size / checkpointBytes) - 1) * checkpointBytes;
-  const neededBytes =
-    Number(headers['allocated-bytes']) - held.blocks * 512 + limits.diskReserveBytes;
+  const neededBytes = allocatedBytes - held.blocks * 512 + limits.diskReserveBytes;
   const { bavail, bsize } = await statfs(directory);
   if (neededBytes > bavail * bsize) {
     throw new CodedError('disk/full',
@@ -98,20 +111,21 @@ async function fetchImage(fetcher: Fetcher, wanted: Wanted): Promise<void> {
     await noteFetched(fetcher.config, partPath, null);
     await file.truncate(offset);
     const response = await request(offset);
-    const sizeBytes = Number(headers['image-bytes']);
     const onProgress = (bytes: number): void => wanted.onProgress?.(path, bytes / sizeBytes);
-    const end = response.headers.etag === headers.etag
-      ? await receiveFile(response, images, file, { offset, onProgress }) : void response.destroy();
+    const end = response.headers.etag === etag
+      ? await receiveFile(response, images, file, { bytesMax: sizeBytes, offset, onProgress })
+      : void response.destroy();
     if (end !== sizeBytes) {
       await rm(partPath);
-      throw new CodedError('link/lost', `${path} changed on ${from} during the transfer`);
+      throw new CodedError('link/lost', `${path} changed on ${from} during the transfer${
+        end === null ? `: it exceeds the announced ${sizeBytes} bytes` : ''}`);
     }
   } finally {
     await file.close();
   }
   await rename(partPath, path);
   await flushDirectory(directory);
-  await noteFetched(fetcher.config, path, { host: from, etag: headers.etag ?? '' });
+  await noteFetched(fetcher.config, path, { host: from, etag });
 }
 
 /** VMs that share an image wait for one transfer. */

@@ -8,7 +8,9 @@ import { CodedError } from '../../../contracts/failures.ts';
 import { codedErrorOf } from '../../../contracts/foreign-errors.ts';
 import { isVmName } from '../../../contracts/identity.ts';
 import type { RunningVm } from '../../../contracts/runner.ts';
-import { bootFileNames, type FetchBootFile } from '../../hypervisor/boot-files.ts';
+import {
+  bootFileBytesMax, bootFileNames, type FetchBootFile,
+} from '../../hypervisor/boot-files.ts';
 import { connectToHost, fileServer, receiveFile, requestFile } from '../file-transfer.ts';
 import type { HostContext } from '../host-context.ts';
 import type { SidePeers } from '../migration/peer-link.ts';
@@ -34,11 +36,16 @@ export const bootFileServer = ({ hypervisor, ledger }: Source): SidePeers =>
 
 /** Returns the target's way to download the boot files of a VM from its source. */
 export const bootFileFetcher = (target: Target, running: RunningVm): FetchBootFile =>
-  async ({ name }, path) => {
+  async ({ name, sizeBytes }, path) => {
+    // The source states the size, and `Math.min` would make NaN of one that is no number.
+    const bytesMax = sizeBytes < bootFileBytesMax ? sizeBytes : bootFileBytesMax;
+    const url = `/${running.name}/${name}`;
     try {
       const file = await open(path, 'wx', 0o600);
-      await requestFile(target, bootFiles, { from: running.host, url: `/${running.name}/${name}` })
-        .then((response) => receiveFile(response, bootFiles, file)).finally(() => file.close());
+      const end = await requestFile(target, bootFiles, { from: running.host, url })
+        .then((response) => receiveFile(response, bootFiles, file, { bytesMax }))
+        .finally(() => file.close());
+      if (end === null) throw new CodedError('link/lost', `it has more than ${bytesMax} bytes`);
     } catch (error) {
       throw new CodedError('preflight/boot-file',
         `fetching the ${name} from ${running.host}: ${codedErrorOf(error).detail}`, error);

@@ -37,7 +37,10 @@ export const guestTargets: Targets = {
   },
   'guest-text': async () => {
     const { parseGuestPath, rawOf, textOf } = await import('../../../lib/guest-files/names.ts');
+    const { vmmOfCommand } = await import('../../../runners/hypervisor/vmm-processes.ts');
     return textParsers({
+      command: [(text) => vmmOfCommand(text, '/memory'),
+        `qemu\0-object\0{"mem-path":"/memory/db.${'a1'.repeat(16)}.ram"}\0`],
       fstab: [(await import('../../../lib/guest-files/fstab.ts')).parseFstab, 'UUID="a" /a\\040b btrfs subvol=@,rw 0 0\n# c\n'],
       path: [parseGuestPath, '/etc/\\xff', 'C:\\Users'],
       name: [(text) => textOf(rawOf(text)), 'ä\u202e\\'],

@@ -10,9 +10,11 @@ import { requestTargets } from './requests.ts';
 import { serviceTargets } from './services.ts';
 import { signedTargets } from './signed.ts';
 import { storedTargets } from './stored.ts';
+import { transferTargets } from './transfers.ts';
 import { valueTargets } from './values.ts';
 
 export const targets: Targets = {
   ...importTargets, ...documentTargets, ...valueTargets, ...guestTargets, ...peerTargets, ...storedTargets,
   ...signedTargets, ...serviceTargets, ...programTargets, ...cloudTargets, ...requestTargets,
+  ...transferTargets,
 };

@@ -1,5 +1,6 @@
 /** The output of local programs, which repeats names and other text of users and guests. */
-import { readFileSync } from 'node:fs';
+import assert from 'node:assert/strict';
+import { chmodSync, mkdirSync, readFileSync } from 'node:fs';
 import type { Guestfish } from '../../../lib/guest-files/guestfish.ts';
 import { fileWith, scratchPath, textParsers, type Targets } from '../target.ts';
 
@@ -57,9 +58,37 @@ export const programTargets: Targets = {
         .map((name) => `event ${name} at 1.5 for domain 'Win 11': {"guest":true,"len":1,"offset":1}\n`).join('')],
       backup: [(xml) => new MonitorBitmaps(saying('{"return":[]}')).export('novacron-a', [{ target: 'sda', layers: [1] } as never], xml),
         "<disk name='sda' backup='yes' index='3'>\n  <scratch file='/domain-1-Win 11/novacron.sda'/>\n</disk>"],
+      monitor: [(text) => new MonitorBitmaps(saying(text))
+        .changedBytes('novacron-a', [{ target: 'sda', layers: [1] } as never]),
+      JSON.stringify({ return: [{ 'node-name': 'libvirt-1-format', 'dirty-bitmaps':
+        [{ name: 'novacron-a', count: 65_536, recording: true, persistent: false }] }] })],
       dominfo: [(text) => saying(text).facts(), 'Name:   Win 11\nPersistent:  yes\nAutostart:  enable\nManaged save: no\n'],
       domblklist: [(text) => requireUnshared(saying(text), ['/a']), ' sda   /a b  \n sdb   -\n'],
     });
+  },
+  'backup-job': async () => {
+    const { openBackupJob } = await import('../../../runners/host/libvirt/backup-job.ts');
+    const { Libvirt } = await import('../../../runners/host/libvirt/virsh.ts');
+    const directory = scratchPath('job');
+    mkdirSync(directory);
+    // The real script runs with these stand-ins. Its job is gone by the time that it is closed.
+    for (const [name, text] of Object.entries({ stat: 'echo 9000000000', virsh: `case $3 in
+      domfsfreeze) cat '${directory}/error'; exit 1;;
+      --quiet) echo novacron.sock;;
+      backup-dumpxml) echo 'no domain backup job';;
+    esac` })) chmodSync(fileWith(`#!/bin/sh\n${text}`, `job/${name}`), 0o755);
+    process.env['PATH'] = `${directory}:${process.env['PATH']}`;
+    const place = { libvirt: new Libvirt(directory), uuid, directory };
+    return {
+      seeds: ['error: a\nopen\nclosed intact', 'error: disabled\ropen\u2028closed intact'],
+      async parse(input) {
+        fileWith(input, 'job/error');
+        const job = await openBackupJob({ ...place, process: { id: '1', directory, job: null } },
+          { disks: [], around: (begin) => [begin], freezes: true, msMax: 600_000 });
+        assert.deepEqual([await job.close(), job.xml, typeof job.freezeProblem],
+          ['lost', 'novacron.sock', 'string']);
+      },
+    };
   },
   'guestfish': async () => {
     const { CommandError, Guestfish: { prototype } } = await import('../../../lib/guest-files/guestfish.ts');

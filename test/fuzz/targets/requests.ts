@@ -2,9 +2,53 @@
 import assert from 'node:assert/strict';
 import { mkdirSync, statSync } from 'node:fs';
 import { connect } from 'node:net';
+import { unescape } from 'node:querystring';
 import { text as textOf } from 'node:stream/consumers';
 import type { SidePeers } from '../../../runners/host/migration/peer-link.ts';
-import { fileWith, scratchPath, serve, textParsers, type Targets } from '../target.ts';
+import { fileWith, scratchPath, serve, serveHttp, textParsers, type Targets } from '../target.ts';
+
+/** Node reads a header as Latin-1, and refuses control characters. */
+const requestWith = (cookie: string, path = '/v1/vms') => new Request(`http://127.0.0.1${path}`,
+  { headers: { cookie: Buffer.from(cookie).toString('latin1').replace(/[^\t -\xff]/g, '') } });
+
+/** Ends a sign-in at a provider on loopback, which accepts any code. */
+async function signInFinisher() {
+  const { Context } = await import('hono');
+  const { Oidc } = await import('../../../runners/api/identity/oidc.ts');
+  const issuer: string = await serveHttp((response) => {
+    const claims = { iss: issuer, aud: 'a', sub: 'ann', nonce: 'NONCE', iat: 1, exp: 2 ** 33 };
+    const token = [{ alg: 'RS256' }, claims, {}]
+      .map((part) => Buffer.from(JSON.stringify(part)).toString('base64url')).join('.');
+    response.setHeader('content-type', 'application/json').end(JSON.stringify({
+      issuer, jwks_uri: issuer, token_endpoint: issuer,
+      access_token: 'a', token_type: 'bearer', id_token: token,
+    }));
+  });
+  const oidc = new Oidc({ issuer, audience: 'a', userClaim: 'sub', grants: [] } as never, null);
+  return async (cookie: string): Promise<void> => {
+    const request = requestWith(cookie, '/v1/oidc/callback?code=a&state=STATE');
+    await oidc.finish(new Context(request));
+    const sent = unescape(request.headers.get('cookie') ?? '');
+    assert(sent.includes('STATE') && sent.includes('NONCE'), 'another browser is signed in');
+  };
+}
+
+/** Asks for a page of a UI on loopback, which answers with the cookies that it gets. */
+async function temporalUiReader() {
+  const { createTemporalUiApp } = await import('../../../runners/api/temporal-ui.ts');
+  const upstream = await serveHttp((response) => response.end(response.req.headers.cookie));
+  const app = await createTemporalUiApp({ upstream, publicUrl: null, services: {
+    backend: { config: async () => ({ payloadKeysPath: null }) }, policy: () => null,
+    identities: { ofRequest: async () => ({ name: 'ann' }) }, log: console,
+    limits: { proxies: { addressOf: () => '127.0.0.1' }, admitAtAnyRate() {} },
+  } } as never);
+  return async (cookie: string): Promise<boolean> => {
+    // Even once it is encoded, it must fit the 16 KiB that Node allows a head.
+    const forwarded = await (await app.fetch(requestWith(cookie.slice(0, 800), '/'))).text();
+    assert.match(forwarded, /^(_csrf=[^\s;,]*)?$/);
+    return forwarded !== '';
+  };
+}
 
 export const requestTargets: Targets = {
   'request-texts': async () => {
@@ -18,9 +62,7 @@ export const requestTargets: Targets = {
       config: { oidc: null }, now: () => 0, audit: { append() {} }, logins: { userOf: () => 'ann' },
       state: { refresh() {}, requireTrusted() {}, signOuts: { records: new Map() } },
     } as never);
-    // Node reads a header as Latin-1, and refuses control characters.
-    const withCookie = (text: string) => new Context(new Request('http://127.0.0.1/v1/vms',
-      { headers: { cookie: Buffer.from(text).toString('latin1').replace(/[^\t -\xff]/g, '') } }));
+    const withCookie = (text: string) => new Context(requestWith(text));
     const signIn = withCookie('');
     signIn.set('caller', {} as never);
     await identities.signIn(signIn, async () => ({ name: 'ann' }) as never);
@@ -32,6 +74,8 @@ export const requestTargets: Targets = {
         await identities.ofRequest(withCookie(text.replace('SECRET', secret!)));
         assert(text.includes('SECRET'), 'a session is found without its secret');
       }, 'a="b%20c"; novacron_session=SECRET; _csrf=d'],
+      signIn: [await signInFinisher(), 'a="b%20c"; novacron_sign_in=STATE.verifier.NONCE'],
+      temporalUi: [await temporalUiReader(), 'novacron_session=a; _csrf="b%3B%20c%C3%A4"; d=e'],
       traceparent: [(text) => parentOf(text) !== ROOT_CONTEXT, `00-${'a1'.repeat(16)}-${'b2'.repeat(8)}-01`],
     });
   },
