@@ -55,6 +55,17 @@ it('writes only heartbeats for an idle VM, which keep its newest point current',
   expect(await commit(30)).toMatchObject({ isWritten: true });
 });
 
+it('refuses a point that no reader would accept, and keeps its blocks for the next', async () => {
+  const { repository } = await simulatedRepository();
+  const [writer, data] = [await openWriter(repository), noise(1, 8192)];
+  await writer.write({ disk: 'root', sizeBytes: mib, offset: 0, data });
+  await expect(writer.commit(described({ details: { padding: ' '.repeat(16 * mib) } })))
+    .rejects.toThrow(`the limit is ${16 * mib}`);
+  accepted(await writer.heartbeat());
+  const { point } = accepted(await writer.commit(described()));
+  expect(await readPoint(repository, point, 0, data.length)).toEqual(data);
+});
+
 it('resumes a first copy in another process, with the changes since', async () => {
   const { repository } = await simulatedRepository();
   const [disk, path] = [noise(1, 66 * mib), join(scratch(), 'disk')];

@@ -7,7 +7,6 @@ mod tail;
 mod upkeep;
 
 use std::collections::BTreeMap;
-use std::mem;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -155,10 +154,11 @@ impl Writer {
         let body = next.draft.body()?;
         let mut tail = lock(&self.tail);
         tail.settle()?;
+        let head = tail.head.next();
+        tail.stage(head, &body)?;
         next.checkpointed_bytes += next.draft.changed_bytes();
         next.draft.clear();
-        let head = tail.head.next();
-        tail.append(head, &body)
+        tail.settle()
     }
 
     /// Adds the blocks that differ from the stored ones or lie in a damaged part.
@@ -254,11 +254,11 @@ impl Writer {
     }
 
     /// The head of the point that `next` would become.
-    fn head_after(tail: &Tail, next: &mut Next, description: Map<String, Value>) -> Head {
+    fn head_after(tail: &Tail, next: &Next, description: Map<String, Value>) -> Head {
         let (last, sequence) = (&tail.head, tail.sequence + 1);
         let (disks, files, epoch) = (next.disks.clone(), next.files.clone(), last.epoch);
-        let changed_bytes = mem::take(&mut next.checkpointed_bytes) + next.draft.changed_bytes();
-        let repaired_until_ms = mem::take(&mut next.repaired_until_ms).into_values().min();
+        let changed_bytes = next.checkpointed_bytes + next.draft.changed_bytes();
+        let repaired_until_ms = next.repaired_until_ms.values().copied().min();
         Head {
             point: Some(Manifest { sequence, epoch, description, disks, files, changed_bytes }),
             first_point: last.first_point.or(Some(sequence)),
@@ -285,7 +285,6 @@ impl Writer {
         let head = Self::head_after(tail, next, description);
         let before = tail.sequence;
         let may_skip = only_if_changed && tail.head.first_point.is_some();
-        next.draft.clear();
         match (&mut tail.head.point, &head.point) {
             // The next heartbeat tells readers that the point is still current.
             (Some(newest), Some(point)) if may_skip && is_repeat(newest, point) => {
@@ -293,10 +292,14 @@ impl Writer {
                 tail.head.repaired_until_ms = head.repaired_until_ms;
             }
             _ => {
+                tail.stage(head, &body)?;
                 next.draft.follows_point = before + 1;
-                tail.append(head, &body)?;
             }
         }
+        next.draft.clear();
+        next.checkpointed_bytes = 0;
+        next.repaired_until_ms.clear();
+        tail.settle()?;
         self.repaired_until_ms.store(tail.head.repaired_until_ms, Relaxed);
         let mut outcome = tail.outcome();
         if let (None, Some(point)) = (&tail.lost, &tail.head.point) {
@@ -311,7 +314,8 @@ impl Writer {
         let mut tail = lock(&self.tail);
         tail.settle()?;
         let head = tail.head.next();
-        tail.append(head, &Body::default())?;
+        tail.stage(head, &Body::default())?;
+        tail.settle()?;
         Ok(tail.outcome())
     }
 }

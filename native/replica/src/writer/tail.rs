@@ -66,15 +66,15 @@ impl Tail {
         Ok(())
     }
 
-    /// Nothing may be pending. After an error, the object is.
-    pub(super) fn append(&mut self, head: Head, body: &Body) -> Result<()> {
+    /// Makes an object pending; none may be yet. After an error the caller must keep its draft,
+    /// or later points would lack those blocks.
+    pub(super) fn stage(&mut self, head: Head, body: &Body) -> Result<()> {
         if self.lost.is_none() {
             let path = self.branch.path(self.sequence + 1);
-            let object = self.branch.repository.sealed(&path, &head, body);
-            // The draft is cleared by now. If the writer went on, later points would lack it.
-            self.pending = Some((head, object.expect("an object within the format's limits")));
+            let object = self.branch.repository.sealed(&path, &head, body)?;
+            self.pending = Some((head, object));
         }
-        self.settle()
+        Ok(())
     }
 
     /// `Appended` of contracts/recovery/repository.ts.
