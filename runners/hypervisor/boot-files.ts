@@ -196,6 +196,10 @@ export async function receiveBootFiles(
     throw new CodedError('preflight/boot-file', 'the UEFI variables take more than 64 MiB');
   }
   for (const file of bootFiles) {
+    // The source chooses the name, and must not reach the VM's other files with it.
+    if (!bootFileNames(boot).includes(file.name)) {
+      throw new CodedError('preflight/boot-file', `${running.host} names an unknown boot file`);
+    }
     const path = home.paths[file.name];
     const local = await findBootFile(config, boot, file);
     if (local === null) await fetch?.(file, path);

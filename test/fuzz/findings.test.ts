@@ -3,6 +3,7 @@ import { rmSync } from 'node:fs';
 import { zstdCompressSync } from 'node:zlib';
 import { afterAll, expect, it, vi } from 'vitest';
 import { CodedError } from '../../contracts/failures.ts';
+import { receiveBootFiles } from '../../runners/hypervisor/boot-files.ts';
 import { beyondLimits } from './beyond-limits.ts';
 import { outcomeOf, scratchPath } from './target.ts';
 import { targets } from './targets/index.ts';
@@ -47,6 +48,11 @@ it.each(Object.entries({
   'no allocated size': fileAnswer(zstdCompressSync('data'), { 'allocated-bytes': 'a' }),
 }))('refuses an image from a host that answers with %s', async (_, answer) => {
   await expect((await fileFetchers()).image(answer)).rejects.toMatchObject({ code: 'link/lost' });
+});
+
+it("does not let a source name another of the VM's files as a boot file", async () => {
+  const running = { boot: { kind: 'disk', firmware: 'uefi' }, bootFiles: [{ name: 'guardFile' }] };
+  await expect(receiveBootFiles({} as never, running as never, {} as never)).rejects.toThrow('unknown boot file');
 });
 
 it('reads an OVF with a long text that its patterns partly match', async () => {
