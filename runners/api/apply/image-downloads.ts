@@ -5,6 +5,7 @@ import type { ClientContext } from '../../../client/context.ts';
 import type { ResultOf } from '../../../client/definition.ts';
 import { lastReplyToUpload } from '../../../client/host-socket.ts';
 import { changeImageOn, refuseTakenImage } from '../../../client/host-status/inventory.ts';
+import { findHost } from '../../../client/hosts.ts';
 import type { downloadImage } from '../../../client/operations/apply/apply.ts';
 import { downloadFailure } from '../../../client/vm-import/images.ts';
 import { CodedError } from '../../../contracts/failures.ts';
@@ -19,6 +20,7 @@ async function transfer(
   context: ClientContext, { host, url, name, checksum }: Wanted, signal: AbortSignal,
   progress: { receivedBytes: number },
 ): Promise<void> {
+  findHost(host, await (await context.backend.ledger()).listHosts());
   await refuseTakenImage(context, name);
   const body = await openDownload(new URL(url), signal);
   const sizeBytes = Number(body.headers['content-length']);
