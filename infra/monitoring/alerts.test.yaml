@@ -117,7 +117,7 @@ tests:
   - name: NovaCronMigrationsFail
     interval: 1m
     input_series:
-      - {series: 'novacron_workflows_total{workflow="migrateVm", result="failed"}', values: 0x4 1x4 1+1x9}
+      - {series: 'novacron_workflows_total{workflow="migrateVm", result="failed"}', values: 5x4 7x4 7+1x9}
       - {series: 'novacron_workflows_total{workflow="migrateVm", result="completed"}', values: 0+1x19}
     alert_rule_test: [{alertname: NovaCronMigrationsFail, eval_time: 9m}]
     promql_expr_test:
@@ -127,7 +127,7 @@ tests:
   - name: NovaCronMigrationsPauseLong
     interval: 1m
     input_series:
-      - {series: 'novacron_move_downtime_seconds_count', values: 0x4 1x4 1+1x9}
+      - {series: 'novacron_move_downtime_seconds_count', values: 5x4 7x4 7+1x9}
       - {series: 'novacron_move_downtime_seconds_bucket{le="0.1"}', values: 0x19}
     alert_rule_test: [{alertname: NovaCronMigrationsPauseLong, eval_time: 9m}]
     promql_expr_test:

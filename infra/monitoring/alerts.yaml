@@ -89,9 +89,10 @@ groups:
         annotations:
           summary: VMs have missed their availability objective for days
           runbook: docs/operations/alerts.md#novacronavailabilityburnsslowly
+      # `increase` extrapolates, so two events give a little more than 2.
       - alert: NovaCronMigrationsFail
         expr: >
-          sum(increase(novacron_workflows_total{workflow="migrateVm", result="failed"}[6h])) > 2
+          sum(increase(novacron_workflows_total{workflow="migrateVm", result="failed"}[6h])) > 2.5
           and sum(increase(novacron_workflows_total{workflow="migrateVm", result="failed"}[30m])) > 0
           and sum(increase(novacron_workflows_total{workflow="migrateVm", result="failed"}[6h]))
           / sum(increase(novacron_workflows_total{workflow="migrateVm", result=~"completed|failed"}[6h]))
@@ -103,7 +104,7 @@ groups:
       - alert: NovaCronMigrationsPauseLong
         expr: >
           (sum(increase(novacron_move_downtime_seconds_count[6h]))
-          - sum(increase(novacron_move_downtime_seconds_bucket{le="0.1"}[6h]))) > 2
+          - sum(increase(novacron_move_downtime_seconds_bucket{le="0.1"}[6h]))) > 2.5
           and (sum(increase(novacron_move_downtime_seconds_count[30m]))
           - sum(increase(novacron_move_downtime_seconds_bucket{le="0.1"}[30m]))) > 0
           and (sum(increase(novacron_move_downtime_seconds_count[6h]))
