@@ -15,38 +15,38 @@ const base = [
 ];
 /** For the tests of the web page. Ubuntu has it only as a snap. */
 const browser = distribution().id === 'debian' ? ['chromium'] : [];
+/** For the programs of maven.mjs. */
+const java = ['maven', 'default-jre-headless'];
 /**
  * Only for tests: Temporal's time-skipping server, the production profile, Redis' tools, writes by
  * libfabric, completion in other shells, the Python checkers, a DNS server.
  */
 const forTests = [
-  'maven', 'default-jre-headless', 'redis-server', 'postgresql', 'libfabric1', 'zsh', 'fish',
+  ...java, 'redis-server', 'postgresql', 'libfabric1', 'zsh', 'fish',
   'python3-venv', 'bind9', ...browser];
-/** TLC is a Java program, and Maven fetches it. */
-const forModels = ['maven', 'default-jre-headless'];
 /** Without its services. */
 const libvirt = ['libvirt-daemon', 'libvirt-daemon-driver-qemu', 'libvirt-clients'];
 /** systemd-creds, and what it loads to reach swtpm. */
 const tpmSealing = ['systemd', 'libtss2-dev'];
 /**
  * Writes by libfabric, a routing daemon for addresses that follow their VMs, what QEMU's
- * migration-test is compiled with, Prometheus, the .deb's checkers, two DNS servers, and a PKCS#11
- * token.
+ * migration-test is compiled with, Prometheus, the .deb's checkers, two DNS servers, a PKCS#11
+ * token, a shared store, and Temporal's time-skipping server.
  */
 const forLong = [
   'libfabric1', 'ibverbs-providers', 'bird2', ...libvirt,
   'swtpm-tools', 'ninja-build', 'python3-venv', 'libglib2.0-dev', 'libzstd-dev',
   'zlib1g-dev', 'curl', 'prometheus', 'prometheus-alertmanager', 'lintian', 'man-db', ...browser,
   'bind9', 'knot', 'prometheus-blackbox-exporter', 'softhsm2', 'opensc', ...tpmSealing,
-  'haproxy', 'wrk',
+  'haproxy', 'wrk', 'postgresql', 'dbus-daemon', ...java,
 ];
 /** libguestfs boots the machine's own kernel, which a container lacks. */
 const kernel = distribution().id === 'debian' ? 'linux-image-cloud-amd64' : 'linux-image-virtual';
 const forFiles = ['guestfish', 'libguestfs-xfs', ...existsSync('/lib/modules') ? [] : [kernel]];
 const forPurpose = {
-  test: forTests, ready: forTests, long: forLong, cluster: ['postgresql'], models: forModels,
-  bench: ['curl'], demo: ['curl'], machines: browser, files: forFiles, dns: ['bind9'], libvirt,
-  outages: ['prometheus-blackbox-exporter'], pool: ['bind9', 'haproxy', 'wrk'],
+  test: forTests, ready: forTests, long: forLong, cluster: ['postgresql'], models: java,
+  bench: ['curl', 'zstd'], demo: ['curl'], machines: browser, files: forFiles, dns: ['bind9'],
+  libvirt, outages: ['prometheus-blackbox-exporter'], pool: ['bind9', 'haproxy', 'wrk'],
   peers: ['etcd-server', 'iperf3', 'libfabric-dev'],
 };
 /** By package. They would listen on every address, and BIND would query the root servers. */

@@ -1,6 +1,5 @@
 /** Servers and workers for the workflow tests; a missing tool is a reason that the skip prints. */
-import { execFileSync } from 'node:child_process';
-import { existsSync, mkdirSync, renameSync, writeFileSync } from 'node:fs';
+import { existsSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { DefaultLogger, Runtime, Worker } from '@temporalio/worker';
@@ -22,13 +21,6 @@ import type { FakeDatacentre } from './fake-datacentre.ts';
 
 const root = fileURLToPath(new URL('../../..', import.meta.url));
 const jarFolder = join(root, '.cache/temporal-test-server');
-const testServerVersion = '1.38.0';
-
-const pom = `<project xmlns="http://maven.apache.org/POM/4.0.0"><modelVersion>4.0.0</modelVersion>
-<groupId>novacron</groupId><artifactId>test-server</artifactId><version>1</version><dependencies>
-<dependency><groupId>io.temporal</groupId><artifactId>temporal-test-server</artifactId>
-<version>${testServerVersion}</version></dependency></dependencies></project>
-`;
 
 /** Full path of a program, null when it is not installed. */
 export function findOnPath(program: string): string | null {
@@ -40,19 +32,9 @@ export function findOnPath(program: string): string | null {
 function testServerWrapper(): { readonly path: string } | { readonly missing: string } {
   const java = findOnPath('java');
   if (java === null) return { missing: 'java (apt install default-jre-headless)' };
-  const wrapper = join(jarFolder, `run-${testServerVersion}`);
-  // Test files start in parallel: one fetches at a time, and the wrapper appears last and whole.
-  if (!existsSync(wrapper)) {
-    const maven = findOnPath('mvn');
-    if (maven === null) return { missing: 'mvn (apt install maven)' };
-    mkdirSync(jarFolder, { recursive: true });
-    const pomPath = join(jarFolder, `pom-${process.pid}.xml`);
-    writeFileSync(pomPath, pom);
-    execFileSync('flock', [
-      jarFolder, maven, '-q', '-B', '-f', pomPath, 'dependency:copy-dependencies',
-      `-DoutputDirectory=${jarFolder}`,
-    ], { stdio: 'inherit', timeout: 300_000 });
-  }
+  if (!existsSync(jarFolder)) return { missing: 'the set-up of `npm test`' };
+  const wrapper = join(jarFolder, 'run');
+  // Test files start in parallel, so it must appear whole.
   writeFileSync(`${wrapper}.${process.pid}`, `#!/bin/sh\nexec ${java} -XX:TieredStopAtLevel=1 -Xmx512m -cp '${jarFolder}/*' `
     + 'io.temporal.testserver.TestServer "$@"\n', { mode: 0o755 });
   renameSync(`${wrapper}.${process.pid}`, wrapper);
