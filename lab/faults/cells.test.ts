@@ -42,6 +42,8 @@ describe('cells', () => {
       .filter((cell) => obstacleOf(cell) === null).map(({ victim }) => victim);
     expect(starved).toEqual(victims.filter((victim) => !victim.endsWith('-host')));
     expect(mayBootAnew({ victim: 'source-vmm', phase: 'memory', fault: 'oom' })).toBe(true);
+    expect(mayBootAnew({ victim: 'target-vmm', phase: 'memory', fault: 'oom' })).toBe(false);
+    expect(mayBootAnew({ victim: 'target-vmm', phase: 'target/cont/before', fault: 'oom' })).toBe(true);
   });
   it('have a guest on the volume server where that is the victim', () => {
     const cell: Cell = { victim: 'volume-server', phase: 'memory', fault: 'sigstop-20s' };
@@ -100,6 +102,7 @@ describe('a new boot', () => {
     ['source-host', 'post-copy', false], ['target-host', 'post-copy', true],
     ['source-runner', 'memory', true], ['target-runner', 'memory', false],
     ['target-runner', 'target/verify/before', true], ['source-runner', 'target/verify/before', false],
+    ['target-runner', 'source/device-state/before', false], ['target-runner', 'source/device-state/after', true],
   ])('is another host\'s duty when the owner stands for longer than its lease: %s at %s: %s', (victim, phase, allowed) => {
     const fault = victim.endsWith('-host') ? 'sigstop-20s' : 'cut-ledger-60s';
     const cell: Cell = { victim, phase, fault };

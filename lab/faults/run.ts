@@ -15,7 +15,7 @@ import { pollUntil } from '../../lib/poll.ts';
 import type { GuestLoad } from '../bench/measure.ts';
 import { namespaceBytes } from '../network/network.ts';
 import { Beacons } from './beacons.ts';
-import { mayLeaveZombie, nameOfCell, outlastsItsLease, wayTo } from './cells.ts';
+import { isAfterSettle, mayLeaveZombie, nameOfCell, outlastsItsLease, wayTo } from './cells.ts';
 import type { Cell } from './cells.ts';
 import { sentAgain } from './changes.ts';
 import { placeOfMove } from './going-on.ts';
@@ -69,7 +69,7 @@ export interface RunRecord extends Judgement {
   readonly bytesSent: number;
   /** How Temporal says that the move ended. */
   readonly told: string;
-  /** False when the fault did nothing to its victim, which needed no memory just then. */
+  /** False when the fault did nothing to its victim, which was gone or needed no memory. */
   readonly took: boolean;
   /** The whole run, ms. */
   readonly wholeMs: number;
@@ -138,12 +138,14 @@ export class FaultRun {
     const look = await lookAt(guest.outside, before, after.status);
     const { count: beaconCount, torn } = await beacons.end();
     this.#clock.end('check');
+    // An outcome cannot tell of a failover that follows it.
+    const isOvertaken = isBack && isAfterSettle(this.#cell) && after.told === 'completed';
     const judgement = judge({
-      cell: this.#cell, reached, ended: after.endedMs !== null,
+      cell: took ? this.#cell : null, reached, ended: after.endedMs !== null,
       onTarget: after.owner === this.#cluster.target.name,
       bootIdBefore: before.bootId, bootId: after.status?.bootId ?? null,
       ...copies, ...look, torn, orphans: after.orphans, toldCompleted: after.told === 'completed',
-      contradiction: repeated ?? twice ?? after.contradiction,
+      contradiction: repeated ?? twice ?? (isOvertaken ? null : after.contradiction),
     });
     return {
       cell: this.#cell, ...judgement, ...copies,

@@ -62,3 +62,13 @@ export function parentOf(pid: number): number {
     return 0;
   }
 }
+
+/** Null once the guard is dead: the VMM's parent is then a process outside the lab. */
+export function guardOf(vmm: number): number | null {
+  const pid = parentOf(vmm);
+  try {
+    return readFileSync(`/proc/${pid}/comm`, 'utf8').trim() === 'novacron-guard' ? pid : null;
+  } catch {
+    return null;
+  }
+}

@@ -33,15 +33,6 @@ export function processHolds(who: string, pid: number): Held[] {
   }
 }
 
-/** A VMM whose guard was killed has another parent. */
-function isGuard(pid: number): boolean {
-  try {
-    return readFileSync(`/proc/${pid}/comm`, 'utf8').trim() === 'novacron-guard';
-  } catch {
-    return false;
-  }
-}
-
 /** Files below a directory, those of logs and of Temporal's own database left out. */
 export function filesBelow(directory: string): string[] {
   try {
@@ -90,7 +81,7 @@ export async function sampleOf(
   ]);
   // A move makes a new one each time; what counts is that they don't come to hold more.
   const ofGuest = (['source-vmm', 'source-guard'] as const).flatMap((victim) =>
-    cluster.pidsOf(victim, guest.vm).filter((pid) => victim === 'source-vmm' || isGuard(pid))
+    cluster.pidsOf(victim, guest.vm)
       .flatMap((pid) => processHolds(victim.slice('source-'.length), pid)
         .map((held) => ({ ...held, life: lab.id }))));
   const places = Object.entries(lab.directories).map(([name, directory]): Held => ({

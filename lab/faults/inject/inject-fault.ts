@@ -35,7 +35,7 @@ import { ProcessClock, readsLabClock } from './clocks.ts';
 import { closeLater, greet, guestDiskBytes, guestOf } from '../guests.ts';
 import type { CampaignGuest } from '../guests.ts';
 import { mountSmallDisks } from './small-disks.ts';
-import { memoryOn, parentOf, pathsOn } from '../traces.ts';
+import { guardOf, memoryOn, parentOf, pathsOn } from '../traces.ts';
 import { vmmPidIn } from '../watch.ts';
 
 /** Guests on the volume server that a lab has room for. */
@@ -275,8 +275,8 @@ export class Cluster {
         .flatMap((pid) => [pid, ...childrenOf(pid)]);
     }
     const vmm = vmmPidIn(pathsOn({ lab: this.lab, host: this.hostOf(victim), vm }).guardFile);
-    if (vmm === null) return [];
-    return victim.endsWith('-guard') ? [parentOf(vmm)] : [vmm];
+    const pid = vmm !== null && victim.endsWith('-guard') ? guardOf(vmm) : vmm;
+    return pid === null ? [] : [pid];
   }
 
   /** Starts a killed process again; VMMs and guards are the product's to look after. */

@@ -10,7 +10,7 @@ import { commandIn, sendSignal } from '../../processes.ts';
 import type { Site } from '../../scenarios/dr/recovery-sites.ts';
 import { markOf } from '../../state.ts';
 import { cutLink, powerOff, powerOn } from '../inject/power.ts';
-import { parentOf } from '../traces.ts';
+import { guardOf } from '../traces.ts';
 import { vmmPidIn } from '../watch.ts';
 import { activityOfPhase, type RecoveryVictim, type RunPlan } from './cells.ts';
 import type { RecoveryStage, Side } from './stage.ts';
@@ -55,7 +55,7 @@ async function pidOf({ stage: { sites, sides: [, to] }, plan }: Injection): Prom
   if (plan.victim === 'repository') return sites.store?.pid ?? null;
   if (plan.victim === 'disk-server') return diskServerOf(to);
   const vmm = vmmPidIn(to.paths.guardFile);
-  return vmm !== null && plan.victim === 'guard' ? parentOf(vmm) : vmm;
+  return vmm !== null && plan.victim === 'guard' ? guardOf(vmm) : vmm;
 }
 
 /** The lab restarts services, as systemd would. The other processes are the product's job. */
