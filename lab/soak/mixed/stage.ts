@@ -36,15 +36,15 @@ export interface Stage {
 export const temporalServer = (): 'packaged' | 'development' =>
   (hasTemporalServer() ? 'packaged' : 'development');
 
-/** Returns the guest's address. */
+/** The guest holds leases from the ledger and the repository. Returns its address. */
 export async function createProtected(
   lab: Lab, user: ApiUser,
   { name, octet, host }: { readonly name: string; readonly octet: number; readonly host: string },
 ): Promise<string> {
   const image = placeGuestImage(imageDirectory(lab));
-  const { spec, address } = guestOf({ name, octet, image, volume: null, failover: 'none' });
+  const { spec, address } = guestOf({ name, octet, image, volume: null, failover: 'automatic' });
   await user.run('create', 'POST /v1/vms', { spec, host });
-  await user.run('protect', `POST /v1/vms/${name}/protect`, { to: repository });
+  await user.run('protect', `POST /v1/vms/${name}/protect`, { to: repository, fencing: 'witness' });
   return address;
 }
 
