@@ -7,8 +7,10 @@ import { oversizedOf } from '../../runners/api/chargeback/oversized.ts';
 import { freePort } from '../../runners/free-port.ts';
 import { localApi } from '../api/local-api.ts';
 import { sender } from '../api/requests.ts';
+import { avoidMonthEnd } from './month-end.ts';
 import { entryOf, price } from './stage.ts';
 
+await avoidMonthEnd(2);
 const metricsPort = await freePort();
 const api = await localApi({ metrics: `127.0.0.1:${metricsPort}` });
 afterAll(() => api.close());

@@ -10,9 +10,12 @@ import { FastTier } from '../../../lab/machines/fast-tier.ts';
 import type { Machine } from '../../../lab/machines/machine.ts';
 import { softhsmPackages } from '../../../lab/machines/softhsm-packages.ts';
 import { joinAsControl, placeFiles, whenComplete } from '../../../lab/scenarios/control-loss/cluster.ts';
+import { avoidMonthEnd } from '../../chargeback/month-end.ts';
 import { describeWith } from '../../support/lab-needs.ts';
 import { missingForMachines } from '../../support/machines-demo.ts';
 import { printed } from '../../support/released-machines.ts';
+
+await avoidMonthEnd(60);
 
 const stepMsMax = 1_500_000;
 const patiently = { timeout: 300_000, interval: 5_000 };

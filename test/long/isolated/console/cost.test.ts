@@ -13,10 +13,12 @@ import { minuteAt } from '../../../../runners/api/chargeback/minutes.ts';
 import { recordSample } from '../../../../runners/api/chargeback/sample.ts';
 import { UsageFiles } from '../../../../runners/api/chargeback/usage-files.ts';
 import { SeriesStore } from '../../../../runners/host/usage/series-store.ts';
+import { avoidMonthEnd } from '../../../chargeback/month-end.ts';
 import { entryOf } from '../../../chargeback/stage.ts';
 import { RestoreStage } from '../../../support/restore-stage.ts';
 import { describePage } from './harness.ts';
 
+await avoidMonthEnd(20);
 const [last, month] = [monthAt(Date.now(), -1), monthAt(Date.now())];
 const patiently = { timeout: 180_000, interval: 2_000 };
 
