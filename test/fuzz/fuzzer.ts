@@ -14,9 +14,10 @@ import { requireLinear, stretcher, withEdits, withOtherValue } from './variants.
 const silenceMsMax = 60_000;
 const [keptCountMax, keptBytesMax] = [500, 16 << 10];
 
+/** With that of the programs that a target has run: utime, stime, cutime and cstime. */
 function cpuSeconds(): number {
-  const { user, system } = process.cpuUsage();
-  return (user + system) / 1e6;
+  const ticks = readFileSync('/proc/self/stat', 'utf8').split(') ')[1]!.split(' ').slice(11, 15);
+  return ticks.reduce((sum, one) => sum + Number(one), 0) / 100;
 }
 
 async function turn(parser: Parser, path: string, seed: number, seconds: number): Promise<void> {
