@@ -4,10 +4,10 @@
  */
 import { cp, mkdir, readFile, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { runCommand } from '../../lab/command.ts';
 import type { ProcessSpec } from '../../lab/processes.ts';
 import { installationRoot } from '../../lib/installation.ts';
 import { releasedNative } from './released-native.ts';
+import { unpackRelease } from './released-source.ts';
 
 const copied = ['contracts', 'placement', 'lib', 'client', 'activities', 'runners', 'workflows',
   'build/workflows.js', 'package.json'];
@@ -51,14 +51,8 @@ export async function installEarlierBuild(folder: string): Promise<string> {
 }
 
 /** Installs release 0.2.0 from git, with this build's npm packages. */
-export async function installRelease(folder: string): Promise<string> {
-  await mkdir(join(folder, 'build'), { recursive: true });
-  await runCommand(['sh', '-c', 'git -C "$0" archive deeae5f1 -- . ":!native" | tar -x -C "$1"',
-    installationRoot, folder]);
-  await symlink(join(installationRoot, 'node_modules'), join(folder, 'node_modules'));
-  await symlink(await releasedNative('deeae5f1'), join(folder, 'native'));
-  return folder;
-}
+export const installRelease = async (folder: string): Promise<string> =>
+  unpackRelease('deeae5f1', await releasedNative('deeae5f1'), folder);
 
 /** The command of a process as the build in `folder` has it. Pure. */
 export const commandOf = (command: readonly string[], folder: string): readonly string[] =>
