@@ -23,9 +23,9 @@ const runsPerVictim = Math.ceil(migrationCountMin / victims.length);
 const languages = ['typescript', 'rust'];
 const kept = '--seed SEED --out OUT/results.jsonl --logs OUT/violations';
 
-/** Asks for more runs than it needs, because some never reach the phase of their fault. */
+/** Asks for more runs than it needs, because some miss the phase or the victim of their fault. */
 const campaign = (name: string, countMin: number, options: string): Step => ({
-  name: `faults/${name}`, command: `faults ${options} --runs ${Math.ceil(countMin * 1.2)} ${kept}`,
+  name: `faults/${name}`, command: `faults ${options} --runs ${Math.ceil(countMin * 1.3)} ${kept}`,
   shortfall(lines) {
     if (lines.some(({ outcome }) => outcome === 'lab-failed')) return 'the lab failed in a run';
     const count = lines.filter(({ fault = '-', outcome, took }) =>
@@ -61,8 +61,10 @@ export const stepOfTest = (file: string): string => file.replaceAll(/^test\/|\.t
 
 /** These judge deadlines, rates or shares of the CPU, or occupy the whole machine. */
 const testsThatRunAlone = [
-  'bench-peers', 'cpu-share', 'direct-io', 'huge-pages', 'lambda', 'link-use', 'move-eta',
-  'rust-ignored', 'scale', 'throttle',
+  'apparmor', 'bench-peers', 'cpu-share', 'direct-io', 'evacuation', 'failover', 'forecast',
+  'gossip-distance', 'host-failover', 'huge-pages', 'lambda', 'layouts', 'link-use',
+  'lost-connections', 'machines-kvm', 'machines-upgrade-manual', 'migration-series', 'move-eta',
+  'resume', 'rust-ignored', 'scale', 'serverless-control', 'throttle',
 ];
 /** It runs unit tests against its mutants. */
 const testOfTests = 'test/long/code-mutants.test.ts';
@@ -81,7 +83,7 @@ function testSteps(root: string): Step[] {
 const randomisedSteps: readonly Step[] = [
   ...Object.entries({ pbft: 200, raft: 50, ledger: 100, gossip: 3 }).map(([engine, seeds]) =>
     ({ name: `sim/${engine}`, command: `sim --engine ${engine} --seeds ${seeds} --seed SEED` })),
-  { name: 'sim/attacks', command: 'attack --calm-minutes 30 --seed SEED' },
+  { name: 'sim/attacks', command: 'attack --seeds 10 --calm-minutes 30 --seed SEED' },
   { name: 'sim/histories', command: 'histories --runs 20 --seed SEED --show OUT' },
   ...languages.map((one) => ({
     name: `fuzz/${one}`,
