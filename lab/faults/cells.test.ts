@@ -42,8 +42,6 @@ describe('cells', () => {
       .filter((cell) => obstacleOf(cell) === null).map(({ victim }) => victim);
     expect(starved).toEqual(victims.filter((victim) => !victim.endsWith('-host')));
     expect(mayBootAnew({ victim: 'source-vmm', phase: 'memory', fault: 'oom' })).toBe(true);
-    expect(mayBootAnew({ victim: 'target-vmm', phase: 'memory', fault: 'oom' })).toBe(false);
-    expect(mayBootAnew({ victim: 'target-vmm', phase: 'target/cont/before', fault: 'oom' })).toBe(true);
   });
   it('have a guest on the volume server where that is the victim', () => {
     const cell: Cell = { victim: 'volume-server', phase: 'memory', fault: 'sigstop-20s' };

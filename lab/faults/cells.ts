@@ -210,8 +210,6 @@ export function mayBootAnew(cell: Cell): boolean {
   // The source is held, and the target has all that it needs: it may run by the time of the fault.
   const isOnItsOwn = phase === 'source/device-state/after';
   if (isOnItsOwn && ofTarget) return true;
-  // It dies at its next allocation, and with the device state loaded that may follow its start.
-  if (victim === 'target-vmm' && fault === 'oom') return place >= at('target/loaded/after');
   // A start that is in the ledger and can't be declined, as nobody is left who knows.
   if (victim === 'target-host' || isAway) return place >= at('target/gate/before');
   return victim === 'target-vmm' && place >= at('target/cont/after');

@@ -182,6 +182,7 @@ export class FaultRun {
     const { client, target } = this.#cluster;
     const { vm } = guest;
     const cell = this.#cell;
+    const wasUnguarded = this.#cluster.pidsOf('source-guard', vm).length === 0;
     const way = cell === null ? null : wayTo(cell.phase);
     const first = way === null ? null : await this.#cluster.arm(way.point, vm);
     const held = cell === null || cell.phase === 'memory' || cell.phase === 'post-copy'
@@ -219,7 +220,8 @@ export class FaultRun {
       this.#tell(nameOfCell(cell));
       if (cell.fault === 'duplicate') twice = await this.#repeat(guest, migration, sayTwice);
       else if (cell.fault !== 'late') {
-        took = await hurt({ cluster: this.#cluster, vm, ...cell, release });
+        took = !this.#isVictimGone(cell, guest, wasUnguarded)
+          && await hurt({ cluster: this.#cluster, vm, ...cell, release });
       }
     }
     release();
@@ -233,6 +235,13 @@ export class FaultRun {
       migration, reached, faultEndMs, twice, took, changes: changes.end(), place,
       sentByFault: await (sentByFault ?? this.#sentBytes()),
     };
+  }
+
+  /** The runner removes a settled source by itself, and an earlier run may have killed a guard. */
+  #isVictimGone(cell: Cell, { vm }: CampaignGuest, wasUnguarded: boolean): boolean {
+    if (cell.victim === 'source-guard' && wasUnguarded) return true;
+    return (cell.victim === 'source-vmm' || cell.victim === 'source-guard') && isAfterSettle(cell)
+      && this.#cluster.pidsOf(cell.victim, vm).length === 0;
   }
 
   async #repeat(

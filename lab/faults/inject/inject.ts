@@ -127,13 +127,10 @@ async function mislead(
 
 /**
  * Resolves when the fault is over and what can be mended is mended. False when it did not take: its
- * victim needed nothing of what it was denied, or was gone already.
+ * victim needed nothing of what it was denied.
  */
 export async function hurt(order: Hurt): Promise<boolean> {
-  const { cluster, victim, vm } = order;
-  // The runner removes a settled source by itself, and an earlier fault may have killed a guard.
-  if (/^source-(vmm|guard)$/.test(victim) && cluster.pidsOf(victim, vm).length === 0) return false;
-  if (victim === 'ledger') await cluster.findDecider();
+  if (order.victim === 'ledger') await order.cluster.findDecider();
   if (order.fault === 'oom') return await starveAndRestart(order);
   await hurtSurely(order);
   return true;
