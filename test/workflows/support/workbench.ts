@@ -1,7 +1,6 @@
 /** Servers and workers for the workflow tests; a missing tool is a reason that the skip prints. */
 import { existsSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { DefaultLogger, Runtime, Worker } from '@temporalio/worker';
 import type { NativeConnection } from '@temporalio/worker';
 import { TestWorkflowEnvironment } from '@temporalio/testing';
@@ -12,6 +11,7 @@ import type { HostName } from '../../../contracts/identity.ts';
 import { hostTaskQueue } from '../../../contracts/identity.ts';
 import { migrationSearchAttributes } from '../../../contracts/migration.ts';
 import { registerSearchAttributes } from '../../../infra/temporal/namespace.ts';
+import { cacheDirectory } from '../../../lib/installation.ts';
 import { workerDataConverter } from '../../../client/temporal/connection.ts';
 import {
   controlDeployment, controlWorkerOptions,
@@ -19,8 +19,7 @@ import {
 import { makeCurrent } from '../../../client/temporal/deployment.ts';
 import type { FakeDatacentre } from './fake-datacentre.ts';
 
-const root = fileURLToPath(new URL('../../..', import.meta.url));
-const jarFolder = join(root, '.cache/temporal-test-server');
+const jarFolder = join(cacheDirectory, 'temporal-test-server');
 
 /** Full path of a program, null when it is not installed. */
 export function findOnPath(program: string): string | null {
