@@ -64,20 +64,25 @@ const notImages: readonly (readonly [number, string, string, string])[] = [
   [0, '\xbe\xba\xfe\xca\0\0\0\0', 'an ESXi snapshot (VMDK)', flatten],
 ];
 
+/** The kind of file that QEMU would open beside the image, from its first 80 bytes. Pure. */
+export function otherFileOfQcow2(head: Buffer): string | null {
+  if (head.readBigUInt64BE(8) !== 0n || head.readUInt32BE(16) !== 0) return 'a backing file';
+  const hasDataFile = head.readUInt32BE(4) !== 2 && (head.readBigUInt64BE(72) & 4n) !== 0n;
+  return hasDataFile ? 'an external data file' : null;
+}
+
 /** Returns the facts of a qcow2 header, or the reason to refuse the image. Pure. */
 export function qcow2Header(head: Buffer): ImageHeader | string {
   if (!has(head, 0, qcow2Magic)) return 'it is not a qcow2 image';
   if (head.length < 104) return cutOff;
   const version = head.readUInt32BE(4);
   if (version !== 2 && version !== 3) return `qcow version ${version} is not supported; ${flatten}`;
-  if (head.readBigUInt64BE(8) !== 0n || head.readUInt32BE(16) !== 0) {
-    return `it has a backing file; ${flatten}`;
-  }
+  const otherFile = otherFileOfQcow2(head);
+  if (otherFile !== null) return `it has ${otherFile}; ${flatten}`;
   if (head.readUInt32BE(32) !== 0) return 'it is encrypted';
   const features = version === 2 ? 0n : head.readBigUInt64BE(72);
   if ((features & 1n) !== 0n) return 'it was not closed cleanly; run `qemu-img check -r all`';
   if ((features & 2n) !== 0n) return 'it is marked as corrupt; run `qemu-img check -r all`';
-  if ((features & 4n) !== 0n) return `it has an external data file; ${flatten}`;
   if ((features & ~qcow2FeaturesAllowed) !== 0n) return 'it uses unknown qcow2 features';
   const virtualBytes = Number(head.readBigUInt64BE(24));
   return { format: 'qcow2', virtualBytes, snapshotCount: head.readUInt32BE(60) };

@@ -361,7 +361,8 @@ const emptyDiskLike = ({ name, format, sizeBytes, shared }: RunningDisk): DiskSp
 /** Returns the spec of an equal VMM on another host, with empty disks. Pure. */
 export function specOfRunning(running: RunningVm): VmSpec {
   return {
-    ...running.hardware?.machine,
+    // Another host sends this, and keys such as `sourceState` name files of this one.
+    ...hardwareOf({ ...running.hardware?.machine, disks: [], boot: running.boot }).machine,
     version: 1,
     name: running.name,
     vcpuCount: running.vcpuCount,

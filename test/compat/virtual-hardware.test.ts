@@ -72,6 +72,13 @@ test.each([
   expect(specOfRunning(running(spec))).toEqual(spec);
 });
 
+test("a source cannot name the target's files among its hardware", () => {
+  const spec = complete({ name: 'web', memory: '1G', disks: [{ size: '1M' }], rng: true });
+  const vm = running(spec);
+  Object.assign(vm.hardware!.machine, { sourceState: { tpmPath: '/images/other.tpm' } });
+  expect(specOfRunning(vm)).toEqual(spec);
+});
+
 test('nested virtualization rules out the direct engine', () => {
   const vm = running(complete({ name: 'web', memory: '1G', disks: [{ size: '1M' }], cpuFlags: ['+vmx'] }));
   expect(vm.exactnessObstacles.join()).toContain('nested virtualization');

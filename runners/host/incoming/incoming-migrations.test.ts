@@ -16,22 +16,24 @@ import { VmOperations } from '../vm/vm-operations.ts';
 const [h1, h2, vm] = [hostName('h1'), hostName('h2'), vmName('web')];
 const migration = migrationId(vm, requestId('r1'));
 const running = {
-  name: vm, memoryBytes: 8 * 4096, disks: [], balloon: false, exactnessObstacles: [],
+  name: vm, memoryBytes: 8 * 4096, disks: [], balloon: false, exactnessObstacles: [], pageGroup: 'theirs',
 } as unknown as RunningVm;
 const input: Parameters<HostActivities['prepareTarget']>[0] = {
   version: 1, migration, vm, source: h1, target: h2, epoch: 4, running, policy: defaultPolicy,
 };
 const preparing = {
   version: 1, vm, phase: 'preparing', epoch: 4, owner: h1, target: h2, migration, ready: null,
+  spec: { firewall: { rules: [] } },
 } as unknown as VmEntry;
 /** More than any process has. */
 const nobody = 2 ** 30;
 
-describe('a target whose move is over', () => {
+describe('a prepared target', () => {
   let entry: VmEntry;
   let end: MigrationEnd | null;
   let killed: number;
   let removed: number;
+  let made: RunningVm;
   let moves: IncomingMigrations;
 
   beforeEach(async () => {
@@ -46,10 +48,13 @@ describe('a target whose move is over', () => {
       hypervisor: {
         paths: () => ({ directory: '/nonexistent' }), look: async () => ({ vmmPid: nobody }),
         identity: async () => ({ memoryPath: '/memory', imageStamp: null }), spec: async () => ({ disks: [] }),
-        createTarget: async () => ({
-          qmp: { onEvent: () => () => undefined, gone: gone.promise },
-          armIncoming: nothing, waitIncomingCompleted: () => never,
-        }),
+        createTarget: async (order: { running: RunningVm }) => {
+          made = order.running;
+          return {
+            qmp: { onEvent: () => () => undefined, gone: gone.promise },
+            armIncoming: nothing, waitIncomingCompleted: () => never,
+          };
+        },
         killVm: async () => {
           killed += 1;
           gone.resolve(new CodedError('vmm/gone', 'killed'));
@@ -75,6 +80,15 @@ describe('a target whose move is over', () => {
     moves = new IncomingMigrations(context, turns, new VmOperations(context, turns));
     await moves.prepare(input);
     removed = 0;
+  });
+
+  it("has the ledger's page group and firewall, whatever the source says", () => {
+    expect([made.pageGroup, made.firewall]).toEqual([undefined, { rules: [] }]);
+  });
+
+  it.each(['check', 'prepare'] as const)('does not %s the description of another VM', async (step) => {
+    await expect(moves[step]({ ...input, running: { ...running, name: vmName('db') } }))
+      .rejects.toThrow('another VM than web');
   });
 
   const failOver = (): void => {

@@ -37,6 +37,7 @@ import { preflight } from './preflight.ts';
 import { settleAlone } from './settle-here.ts';
 import type { Arrival } from './settle-here.ts';
 import { damageOf, sinceStart } from './since-start.ts';
+import { requireSameVm, withIsolationOf } from './source-claims.ts';
 import type { VmMutex } from '../vm/vm-mutex.ts';
 import { targetVmm } from '../vm/vm-ports.ts';
 import { newIncarnation, type VmOperations } from '../vm/vm-operations.ts';
@@ -71,6 +72,7 @@ export class IncomingMigrations {
 
   /** Preflight at the target; touches nothing. */
   async check(input: CheckInput): Promise<void> {
+    requireSameVm(input, input.running);
     const known = this.#moves.get(input.vm);
     if (known?.migration === input.migration) return;
     const entry = await readEntry(this.#context.world, input.vm);
@@ -81,6 +83,7 @@ export class IncomingMigrations {
 
   prepare(asked: PrepareInput): Promise<TargetEndpoint> {
     return this.#turns.take(asked.vm, async () => {
+      requireSameVm(asked, asked.running);
       const choice = chooseEngine(asked.running, await kernelObstacle(), asked.policy);
       if (choice.engine === null) throw new CodedError(choice.code, choice.detail);
       requireVerifiable(asked.running, asked.policy);
@@ -106,6 +109,7 @@ export class IncomingMigrations {
       if (entry?.phase !== 'preparing' || entry.migration !== input.migration) {
         throw new CodedError('migration/cancelled', `${input.migration} is not open in the ledger`);
       }
+      input.running = withIsolationOf(entry.spec, input.running);
       await this.#forget(input.vm);
       if (entry.volumePermit !== undefined) {
         await this.#context.volumes.gates.admitTarget(entry, entry.volumePermit);

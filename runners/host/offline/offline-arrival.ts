@@ -16,6 +16,7 @@ import { writeSparse } from '../file-transfer.ts';
 import type { HostContext } from '../host-context.ts';
 import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
 import type { VmOperations } from '../vm/vm-operations.ts';
+import { requireFileSizes, requireStandaloneDisks } from './arrival-checks.ts';
 import { expectDiskLanes } from './disk-lanes.ts';
 import { isOpenOffline, offlineRecord, type FileLink, type Offer } from './file-link.ts';
 import { FilesDigest, filesOf, mapFiles, openRegular, readBlocks } from './vm-files.ts';
@@ -86,14 +87,11 @@ async function writeFiles(
   { paths, uid }: { paths: VmPaths; uid: number },
 ): Promise<void> {
   const { spec, fileSizes } = offer;
-  const wanted = filesOf(paths, spec);
-  if (wanted.length !== fileSizes.length) {
-    throw new CodedError('link/refused', `${fileSizes.length} files offered, not ${wanted.length}`);
-  }
+  requireFileSizes(paths, spec, fileSizes);
   const files: FileHandle[] = [];
   const cleanUp = new AsyncDisposableStack();
   try {
-    for (const [index, { path, isWritable }] of wanted.entries()) {
+    for (const [index, { path, isWritable }] of filesOf(paths, spec).entries()) {
       const file = await openRegular(path, constants.O_WRONLY | constants.O_CREAT);
       files.push(file);
       await file.chown(isWritable ? uid : 0, uid);
@@ -116,6 +114,7 @@ async function writeFiles(
       await writeSparse(file, data, offset);
     }
     await cleanUp.disposeAsync();
+    await requireStandaloneDisks(paths, spec);
     for (const file of files) await file.sync();
   } finally {
     await cleanUp.disposeAsync();
