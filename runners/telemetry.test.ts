@@ -1,5 +1,6 @@
 /** Logs without secrets, metrics, health and garbage on the port. */
 import { connect } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Gauge } from 'prom-client';
 import { afterEach, describe, expect, it } from 'vitest';
 import { createLogger, createMetrics, serveTelemetry } from './telemetry.ts';
@@ -10,12 +11,13 @@ afterEach(async () => {
   await server?.close();
   server = null;
 });
-async function start(checks: Record<string, HealthCheck>): Promise<string> {
+async function start(
+  checks: Record<string, HealthCheck>, extraMetrics = async () => '# from elsewhere\n',
+): Promise<string> {
   const registry = createMetrics({ process: 'runner', name: 'h1' });
   new Gauge({ name: 'novacron_vms', help: 'VMs here', registers: [registry] }).set(2);
   server = await serveTelemetry({ address: '127.0.0.1', port: 0, registry, checks,
-    logger: createLogger({ process: 'runner', name: 'h1', level: 'silent' }),
-    extraMetrics: () => '# from elsewhere\n' });
+    logger: createLogger({ process: 'runner', name: 'h1', level: 'silent' }), extraMetrics });
   return `http://127.0.0.1:${server.port}`;
 }
 
@@ -38,6 +40,10 @@ describe('telemetry server', () => {
     expect(text).toMatch(/novacron_vms\{process="runner",name="h1"\} 2/);
     expect(text).toMatch(/novacron_process_resident_memory_bytes/);
     expect(text).toMatch(/from elsewhere/);
+  });
+  it('answers a scrape that takes longer than a client may be silent', async () => {
+    const base = await start({}, () => sleep(5_500, '# late\n'));
+    expect(await (await fetch(`${base}/metrics`)).text()).toMatch(/# late/);
   });
   it('answers 503 with the failing checks by name', async () => {
     const base = await start({ ledger: () => { throw new Error('no answer from 198.18.0.2'); },

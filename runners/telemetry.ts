@@ -16,6 +16,8 @@ const redactPaths = secretFields.flatMap((field) => [field, `*.${field}`, `*.*.$
 /** A scraper polls every few seconds over one connection. */
 const connectionCountMax = 16;
 const requestTimeoutMs = 5_000;
+/** A busy process must not look down before the scraper's own timeout, 10 s by default. */
+const answerTimeoutMs = 60_000;
 /** A check that takes longer counts as failed. */
 const checkTimeoutMs = 2_000;
 
@@ -112,7 +114,7 @@ export interface TelemetryServer {
 
 /**
  * Serves /metrics and /healthz on a loopback or management address. Connections are limited, bodies
- * are not read, and slow clients are cut after 5 s. `extraMetrics` appends Prometheus text from
+ * are not read, and a client has 5 s for its request. `extraMetrics` appends Prometheus text from
  * another library (Temporal's SDK).
  */
 export async function serveTelemetry(
@@ -124,6 +126,7 @@ export async function serveTelemetry(
 ): Promise<TelemetryServer> {
   const server = createServer((request, response) => {
     request.resume();
+    response.setTimeout(answerTimeoutMs);
     answer({ request, response, registry, checks, extraMetrics }).catch((error: unknown) => {
       logger.error({ err: error }, 'telemetry request failed');
       if (!response.headersSent) response.writeHead(500);

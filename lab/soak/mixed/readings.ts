@@ -21,7 +21,8 @@ export interface MixedReading {
 
 export async function scrape(port: number): Promise<string> {
   const response = await fetch(`http://${loopback}:${port}/metrics`,
-    { headers: { connection: 'close' }, signal: AbortSignal.timeout(operationMsMax) });
+    { headers: { connection: 'close' }, signal: AbortSignal.timeout(operationMsMax) },
+  ).catch((error: Error) => { throw new Error(`port ${port}: ${String(error.cause ?? error)}`); });
   const text = await response.text();
   if (!response.ok) throw new Error(`${response.url} answered ${response.status}: ${text}`);
   return text;
