@@ -4,6 +4,7 @@ import { randomInt } from 'node:crypto';
 import { existsSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, beforeEach, expect, it, onTestFinished } from 'vitest';
 import type { CaptureDetails } from '../../contracts/recovery/protection.ts';
 import type { Point } from '../../contracts/recovery/repository.ts';
@@ -243,10 +244,16 @@ for (const [version, programOf, missing] of [
       await write(0, 0, mib / 2, pattern);
       await expect(writer.pointOfVmm(capture, {
         snapshot: true, signal,
-        quiescer: (cut) => cut().then(() => write(0, 0, mib / 2, pattern + 10)).then(() => ({})),
+        async quiescer(cut) {
+          await cut();
+          for (const offset of [0, mib / 4]) await write(0, offset, mib / 4, pattern + 10);
+          return {};
+        },
       })).rejects.toMatchObject({ code: 'repository/spool-full' });
     }
     expect(writer.newest).toEqual(first);
-    await expectContent(await writer.pointOfVmm(capture, { snapshot: true, signal }), model);
+    // The last of those events arrives during this snapshot, which it does not concern.
+    await expectContent(await writer.pointOfVmm(capture, {
+      snapshot: true, signal, quiescer: (cut) => cut().then(() => sleep(1_200, {})) }), model);
   });
 });

@@ -34,6 +34,10 @@ const stallMsMax = 1_000;
 
 export const newMark = (): string => randomBytes(12).toString('hex');
 const bitmapOf = (mark: string): string => `${prefixes.bitmap}${mark}`;
+const scratchFilePrefix = (mark: string): string => `s${mark.slice(0, 12)}-`;
+/** QEMU sends a repeated event up to a second late, when the next snapshot may have begun. */
+const isOfOtherSnapshot = (node: string, mark: string): boolean =>
+  /^s[0-9a-f]{12}-/.test(node) && !node.startsWith(scratchFilePrefix(mark));
 
 export interface Bitmap {
   readonly mark: string;
@@ -190,8 +194,9 @@ export class DiskCapture {
           readDisk(disk, source, changes === undefined ? null : bitmapOf(changes)), signal);
       }
     };
-    const stopListening = qmp.onEvent(({ name }) => {
-      hasScratchFailed ||= name === 'QUORUM_REPORT_BAD';
+    const stopListening = qmp.onEvent(({ name, data }) => {
+      hasScratchFailed ||= name === 'QUORUM_REPORT_BAD'
+        && !isOfOtherSnapshot(String(data['node-name']), plan.mark);
     });
     // A live pass waits for the store, so a mirror goes on meanwhile.
     await (plan.snapshot
@@ -258,7 +263,7 @@ export class DiskCapture {
           // QEMU delays repeated events about one node name, so each snapshot uses a new one.
           children: [{
             ...header === null ? scratch : luksOver(scratch),
-            'node-name': `s${mark.slice(0, 12)}-${disk}`,
+            'node-name': `${scratchFilePrefix(mark)}${disk}`,
           }, { driver: 'null-co', size }],
         });
       } finally {
