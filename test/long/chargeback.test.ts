@@ -19,7 +19,8 @@ it('gives three servers one record through outages of each and of the database, 
   const { databasePath, shutOut, letIn } = await postgres.addUser();
   const { start, add, pass, report, vms, dir } = recordStage('2027-01-10T23:30:05Z');
   const expectWhole = async (servers: UsageRecord[], minutes: object) => {
-    for (let round = 0; round < 3; round += 1) await Promise.all(servers.map((one) => one.catchUp()));
+    // Only one server's write wins in a round, and the others must still read the last one.
+    for (let round = 0; round <= servers.length; round += 1) await Promise.all(servers.map((one) => one.catchUp()));
     for (const server of servers) {
       const { rows, gaps } = await report(server, '2027-01');
       expect([Object.fromEntries(rows.map((row) => [row.vm, Math.round(row.runningHours * 60)])), gaps]).toEqual([minutes, []]);
