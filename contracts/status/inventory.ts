@@ -60,4 +60,5 @@ export const imageUpload = z.strictObject({
 export type ImageUpload = z.infer<typeof imageUpload>;
 
 export const imageUrl = textField(/^https?:\/\/[^\s/@]+\/\S{1,4000}$/,
-  'an http or https URL without a user or password');
+  'an http or https URL without a user or password')
+  .refine((text) => z.url().safeParse(text).success);

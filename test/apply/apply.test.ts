@@ -204,8 +204,10 @@ it('plans a VM for each edge host with the label, and waits for one that is abse
   expect((await a.admin('GET /v1/drift')).body.changes).toMatchObject([{ name: 'till-s3', action: 'create' }]);
 });
 
-it('looks for the host of an image before it opens the URL', async () => {
-  const image = { url: 'http://127.0.0.1:1/a.iso', name: 'a.iso', checksum: 'a'.repeat(64) };
+it.each([
+  ['http://127.0.0.1:1/a.iso', 'host/unknown'], ['http://127.0.0.1:99999/a.iso', 'input/invalid'],
+])('refuses a download of %s to no host with %s', async (url, code) => {
+  const image = { url, name: 'a.iso', checksum: 'a'.repeat(64) };
   const { body } = await (await site()).admin('POST /v1/hosts/nowhere/image-downloads', image);
-  expect(body.code).toBe('host/unknown');
+  expect(body.code).toBe(code);
 });
