@@ -17,7 +17,7 @@ const prometheus = '127.0.0.1:9090';
 
 it('passes promtool\'s checks and the rules\' cases', async () => {
   expect(await runCommand(['promtool', 'check', 'config', join(folder, 'prometheus.yaml')])).toContain('SUCCESS');
-  expect(await runCommand(['promtool', 'test', 'rules', join(folder, 'alerts.test.yaml')])).toContain('SUCCESS');
+  expect(await runCommand(['promtool', 'test', 'rules', join(folder, 'alerts.test.yaml')], { timeoutMs: 400_000 })).toContain('SUCCESS');
 });
 
 describeInLab('a real Prometheus', () => {
