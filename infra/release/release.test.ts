@@ -51,6 +51,7 @@ it('resumes, keeps results through a change of documents, and voids them by a ch
   const steps = [step('a/1'), step('ab')];
   expect(isProven(await run(steps, { only: ['a'] }))).toBe(false);
   write('README.md', 'new');
+  write('docs/features/migration.md.0a1b.tmp', 'a page that is being written');
   expect(isProven(await run(steps))).toBe(true);
   expect(read('build/ran')).toBe('a/1\nab\n');
   const changes = [() => {}, () => write('docs/models/A.tla', ''), () => chmodSync(join(root, 'check.sh'), 0o755), () => rmSync(join(root, 'check.sh'))];

@@ -5,8 +5,11 @@ import { lstatSync, readFileSync, readlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Step } from './steps.ts';
 
-/** The models in docs/models are source, and so is any fixture. */
-const documents = /^(docs\/(images|measurements)\/|(?!test\/).*\.md$)/;
+/**
+ * The models in docs/models are source, and so is any fixture. Whole folders are left out, because
+ * the record and its pages are written through temporary files while other steps run.
+ */
+const documents = /^(docs\/(?!models\/)|(?!test\/).*\.md$)/;
 
 const git = (root: string, ...words: string[]): string =>
   execFileSync('git', words, { cwd: root, encoding: 'utf8', maxBuffer: 1 << 28 });
