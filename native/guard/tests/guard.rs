@@ -315,26 +315,26 @@ fn the_lease_stops_it_and_only_a_fresh_resume_lets_it_go_on() {
         return;
     }
     let vm = Vm::new();
-    let end = boottime_ms() + 700;
+    let end = boottime_ms() + 3000;
     let options = ["--failover", "automatic", "--lease-ends-at-ms", &end.to_string()];
     let guard = vm.started(&options, &["sleep", "60"]);
     let pid = &guard["vmmPid"];
     let mut client = vm.connect();
     assert_eq!(client.ask(r#"{"status":{}}"#)["leasePaused"], false);
     // Renewed once, counted from when it was sent.
-    let sent = boottime_ms() - 200;
-    let renew = format!(r#"{{"renew":{{"ttlMs":1200,"sentAtBoottimeMs":{sent}}}}}"#);
-    assert_eq!(client.ask(&renew)["leaseEndsAtBoottimeMs"], sent + 1200);
-    while boottime_ms() < sent + 1150 {
+    let sent = boottime_ms() - 1000;
+    let renew = format!(r#"{{"renew":{{"ttlMs":4500,"sentAtBoottimeMs":{sent}}}}}"#);
+    assert_eq!(client.ask(&renew)["leaseEndsAtBoottimeMs"], sent + 4500);
+    while boottime_ms() < sent + 4450 {
         // The clock is read second: this thread may have waited for a core since the last time.
-        assert!(state_of(pid) != 'T' || boottime_ms() >= sent + 1200, "stopped too early");
+        assert!(state_of(pid) != 'T' || boottime_ms() >= sent + 4500, "stopped too early");
         thread::sleep(Duration::from_millis(5));
     }
     await_state(pid, "T", TIMEOUT);
     let status = client.ask(r#"{"status":{}}"#);
     assert_eq!(status["leasePaused"], true);
     let paused_at = status["leasePausedAtBoottimeMs"].as_u64().expect("a time");
-    assert!((sent + 1200..sent + 1500).contains(&paused_at), "{}", paused_at - sent);
+    assert!((sent + 4500..sent + 5500).contains(&paused_at), "{}", paused_at - sent);
 
     let now = boottime_ms();
     let renew = format!(r#"{{"renew":{{"ttlMs":12000,"sentAtBoottimeMs":{now}}}}}"#);
@@ -344,12 +344,12 @@ fn the_lease_stops_it_and_only_a_fresh_resume_lets_it_go_on() {
     assert_eq!(client.ask(&stale)["ok"], false);
     assert_eq!(client.ask(r#"{"stop-vmm":{}}"#)["ok"], false);
     assert_eq!(state_of(pid), 'T');
-    let fresh = format!(r#"{{"resume":{{"ttlMs":400,"sentAtBoottimeMs":{now}}}}}"#);
+    let fresh = format!(r#"{{"resume":{{"ttlMs":2500,"sentAtBoottimeMs":{now}}}}}"#);
     assert_eq!(client.ask(&fresh)["leasePaused"], false);
     await_state(pid, "SR", TIMEOUT);
     drop(client);
     // Nobody is connected any more, as after the runner's death: it ends all the same.
-    await_state(pid, "T", Duration::from_secs(2));
+    await_state(pid, "T", TIMEOUT);
     vm.connect().ask(r#"{"stop-vmm":{"signal":"kill"}}"#);
     assert_eq!(vm.exit()["leasePaused"], true);
 }

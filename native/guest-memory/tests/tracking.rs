@@ -193,26 +193,28 @@ fn injection_neither_loses_signals_nor_breaks_the_call_it_interrupts() {
     let guest = guest("signals");
     guest.start_storm();
     let pid = guest.pid();
-    let sender = std::thread::spawn(move || {
-        for _ in 0..SIGNALS {
-            // SAFETY: takes no pointers; the process is a child of this test.
-            assert_eq!(unsafe { libc::kill(pid, STORM_SIGNAL) }, 0);
-            std::thread::sleep(Duration::from_micros(100));
+    let (mut injected, mut sent) = (0, 0);
+    while injected <= 20 {
+        let sender = std::thread::spawn(move || {
+            for _ in 0..SIGNALS {
+                // SAFETY: takes no pointers; the process is a child of this test.
+                assert_eq!(unsafe { libc::kill(pid, STORM_SIGNAL) }, 0);
+                std::thread::sleep(Duration::from_micros(100));
+            }
+        });
+        while !sender.is_finished() {
+            let call = novacron_guest_memory::SyscallCall { number: 39, arguments: [0; 3] };
+            let result = novacron_guest_memory::run_in_process(pid, &call).expect("getpid");
+            assert_eq!(result, i64::from(pid));
+            injected += 1;
         }
-    });
-    let mut injected = 0;
-    while !sender.is_finished() {
-        let call = novacron_guest_memory::SyscallCall { number: 39, arguments: [0; 3] };
-        let result = novacron_guest_memory::run_in_process(pid, &call).expect("getpid");
-        assert_eq!(result, i64::from(pid));
-        injected += 1;
+        sender.join().expect("the sender ends");
+        sent += SIGNALS;
     }
-    sender.join().expect("the sender ends");
     let (signals, failed_polls) = guest.storm_result();
     println!("{injected} injections, {signals} signals");
-    assert!(injected > 20);
     assert_eq!(failed_polls, 0, "an interrupted poll was not restarted");
-    assert_eq!(signals, SIGNALS);
+    assert_eq!(signals, sent);
 }
 
 #[test]

@@ -70,8 +70,10 @@ fn reads_past_the_host_cache_are_missed_by_tracking_and_found_by_the_check() {
         for _ in 0..BUSY_READERS {
             scope.spawn(|| keep_busy(&disk, &ended));
         }
-        find_missed_pages(&disk);
+        // The scope waits for the readers, also after a panic.
+        let outcome = scope.spawn(|| find_missed_pages(&disk)).join();
         ended.store(true, Ordering::Relaxed);
+        outcome.expect("missed pages are found");
     });
 }
 

@@ -91,7 +91,7 @@ fn a_page_that_was_sent_before_costs_what_has_changed_in_it() {
 fn a_slow_link_is_spared() {
     let lab = Lab::new(BYTES);
     lab.guest.write_pages(0, PAGES, REPETITIVE | 5);
-    let bandwidth = 10_000_000;
+    let bandwidth = 2_000_000;
     let attempt = begin(&lab, Wanted { bandwidth, encoding: Encoding::Auto, ..Wanted::default() });
     finish(&lab, &attempt);
     let look = attempt.source.snapshot();

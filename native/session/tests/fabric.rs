@@ -6,24 +6,36 @@ use std::os::unix::fs::MetadataExt;
 use std::time::{Duration, Instant};
 
 use novacron_guest_process::GuestProcess;
-use novacron_session::{FinishMode, InjectedFaults, Provider};
+use novacron_session::{FabricView, FinishMode, InjectedFaults, Provider};
 use support::{Lab, PAGE, Try, Wanted, assert_equal, until};
 
 const BYTES: u64 = 128 << 20;
 const PAGES: u64 = BYTES / PAGE * 3 / 4;
 
-/// Slow enough that the lane has not sent everything before the first window is there.
 const BANDWIDTH: u64 = 50_000_000;
+/// At this rate, the lane alone takes longer than `until` waits.
+const OPENING_BANDWIDTH: u64 = 4_000_000;
 
 fn wanted() -> Wanted {
     let rdma = Some(&[Provider::Tcp][..]);
-    let (bytes, bandwidth) = (BYTES, BANDWIDTH);
+    let (bytes, bandwidth) = (BYTES, OPENING_BANDWIDTH);
     Wanted { bytes, bandwidth, lanes: 1, rdma, rdma_allowed: rdma, ..Wanted::default() }
 }
 
-fn begin(attempt: &Try) {
+fn has_written(view: &FabricView) -> bool {
+    view.bytes > 0
+}
+
+fn has_failed(view: &FabricView) -> bool {
+    view.problem.is_some()
+}
+
+/// Holds the lane back at first, or it may send everything while libfabric is still loading.
+fn begin(attempt: &Try, has_begun: fn(&FabricView) -> bool) {
     attempt.source.connect().wait().expect("connected");
     attempt.source.start_pre_copy().expect("started");
+    until("the fabric begins", || attempt.source.snapshot().fabric.as_ref().is_some_and(has_begun));
+    attempt.source.set_bandwidth(BANDWIDTH);
 }
 
 /// Sees a move to its end and compares both images; answers the bytes that were written past the
@@ -48,7 +60,7 @@ fn a_busy_guest_arrives_byte_for_byte_and_holes_stay_holes() {
     let blocks = |guest: &GuestProcess| std::fs::metadata(guest.path()).expect("it").blocks();
     let before = blocks(&lab.guest);
     let attempt = lab.start(&wanted());
-    begin(&attempt);
+    begin(&attempt, has_written);
     let (written, problem) = finish(&lab, &attempt);
     assert_eq!(problem, None);
     assert!(written > 0);
@@ -64,11 +76,11 @@ fn a_fabric_that_breaks_is_tried_again_and_the_lanes_carry_the_rest() {
         lab.guest.run(1000, 300, 9, 2000);
         let injected = InjectedFaults { fabric_chunks: Some(chunks), ..InjectedFaults::default() };
         let attempt = lab.start(&Wanted { injected, ..wanted() });
+        begin(&attempt, if chunks == 0 { has_failed } else { has_written });
         let began = Instant::now();
-        begin(&attempt);
         let (written, problem) = finish(&lab, &attempt);
-        // The lanes alone take two seconds.
-        assert!(began.elapsed() < Duration::from_secs(10), "{:?}: {problem:?}", began.elapsed());
+        // The lanes alone take two seconds, and three waits for a lost write would take fifteen.
+        assert!(began.elapsed() < Duration::from_secs(15), "{:?}: {problem:?}", began.elapsed());
         assert!(problem.is_some());
         assert_eq!(written > 0, chunks > 0, "{written}");
     }
@@ -79,7 +91,7 @@ fn cut_lanes_lose_nothing() {
     let lab = Lab::new(BYTES);
     lab.guest.write_pages(0, PAGES, 7);
     let attempt = lab.start(&wanted());
-    begin(&attempt);
+    begin(&attempt, has_written);
     for cut in 1..=4_u64 {
         until("progress", || attempt.source.snapshot().done_bytes > cut * (BYTES / 8));
         if cut % 2 == 0 { attempt.source.cut_lanes() } else { attempt.target.cut_lanes() }
@@ -93,7 +105,7 @@ fn a_target_that_does_not_allow_it_gets_everything_by_lanes() {
     lab.guest.write_pages(0, PAGES, 7);
     // It allows another kind of network.
     let attempt = lab.start(&Wanted { rdma_allowed: Some(&[Provider::Verbs]), ..wanted() });
-    begin(&attempt);
+    begin(&attempt, has_failed);
     let (written, problem) = finish(&lab, &attempt);
     assert_eq!((written, problem.as_deref()), (0, Some("the target does not allow it")));
 }
@@ -105,7 +117,7 @@ fn the_first_network_that_both_have_and_allow_is_found() {
     let lab = Lab::new(BYTES);
     lab.guest.write_pages(0, PAGES, 7);
     let attempt = lab.start(&Wanted { rdma, rdma_allowed: Some(Provider::FOR_MIGRATIONS), ..wanted() });
-    begin(&attempt);
+    begin(&attempt, has_written);
     let (written, problem) = finish(&lab, &attempt);
     assert_eq!((written > 0, problem), (true, None));
     assert_eq!(attempt.source.snapshot().fabric.map(|view| view.provider), Some(Provider::Tcp));

@@ -24,6 +24,11 @@ fn wanted(page_group: Option<PageGroup>) -> Wanted {
     Wanted { bytes: BYTES, bandwidth: BANDWIDTH, encoding, page_group, ..Wanted::default() }
 }
 
+/// The look-up races the lanes, so they are slow where the share of found pages is judged.
+fn slowly(page_group: Option<PageGroup>) -> Wanted {
+    Wanted { bandwidth: BANDWIDTH / 5, ..wanted(page_group) }
+}
+
 fn begin(attempt: &Try) {
     attempt.source.connect().wait().expect("connected");
     attempt.source.start_pre_copy().expect("started");
@@ -68,7 +73,7 @@ fn what_an_alike_vm_of_the_group_has_brought_is_not_sent_again() {
 
     let second = alike("second");
     second.write_pages(3000, 50, 8);
-    let attempt = lab.start_of(&second, &wanted(group("shop", vec![])), None);
+    let attempt = lab.start_of(&second, &slowly(group("shop", vec![])), None);
     begin(&attempt);
     // The other one runs by now, and writes where pages are taken from.
     first.incoming.run(0, PAGES / 10, 9, 200);
@@ -90,7 +95,7 @@ fn pages_of_a_vm_that_runs_at_the_target_are_found() {
     let neighbour = alike("neighbour");
     let gone = PathBuf::from("/dev/shm/novacron-test-gone");
     let group = group("shop", vec![gone, neighbour.path().to_owned()]);
-    let attempt = lab.start(&wanted(group));
+    let attempt = lab.start(&slowly(group));
     begin(&attempt);
     let held = finish(&lab.guest, &attempt);
     assert!(held > PAGES * PAGE * 7 / 10, "{held}");

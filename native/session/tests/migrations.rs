@@ -39,7 +39,7 @@ fn a_dirtying_guest_arrives_byte_for_byte() {
         lab.guest.write_pages(0, 6000, seed);
         lab.guest.write_pages(PAGES - 10, 10, seed);
         lab.guest.run(1000, 3000, seed, 500);
-        let attempt = lab.start(&Wanted { lanes, ..Wanted::default() });
+        let attempt = lab.start(&Wanted { lanes, budget_ms: 5000.0, ..Wanted::default() });
         begin(&attempt);
         let answer = attempt.source.converged().wait().expect("converged");
         assert!(matches!(answer.decision, Decision::SwitchOver { .. }), "{answer:?}");
@@ -59,8 +59,8 @@ fn chunks_that_the_guest_works_in_go_last() {
     let (busy, count, seed) = (2048, 1024, 15);
     let lab = Lab::new(64 << 20);
     lab.guest.write_pages(0, PAGES, seed);
-    lab.guest.run(busy, count, seed, 80_000);
-    let attempt = lab.start(&Wanted { lanes: 1, bandwidth: 40_000_000, ..Wanted::default() });
+    lab.guest.run(busy, count, seed, 320_000);
+    let attempt = lab.start(&Wanted { lanes: 1, bandwidth: 10_000_000, ..Wanted::default() });
     begin(&attempt);
     until("half of the first round", || attempt.source.snapshot().sent_pages > PAGES / 2);
     assert_eq!(attempt.source.snapshot().round, 0);
@@ -71,6 +71,7 @@ fn chunks_that_the_guest_works_in_go_last() {
         early += (offset + length).min(range.end).saturating_sub(offset.max(range.start));
     }).expect("extents");
     assert!(early < count * support::PAGE / 8, "{early} bytes of the working set went early");
+    attempt.source.set_bandwidth(0);
     lab.guest.stop();
     attempt.source.converged().wait().expect("converged");
     finish(&lab, &attempt);
@@ -138,6 +139,7 @@ fn cut_lanes_are_opened_again_and_little_is_sent_twice() {
         for cut in 1..=4_u64 {
             until("progress", || attempt.source.snapshot().sent_pages > cut * 2500);
             if cut % 2 == 0 { attempt.source.cut_lanes() } else { attempt.target.cut_lanes() }
+            until("a lane is back", || attempt.source.snapshot().lane_reconnects >= cut);
         }
         attempt.source.converged().wait().expect("converged");
         lab.guest.stop();
@@ -212,12 +214,13 @@ fn the_limit_holds_and_changes_live() {
     let lab = Lab::new(64 << 20);
     lab.guest.write_pages(0, PAGES, 1);
     let attempt = lab.start(&Wanted { bandwidth: 20_000_000, ..Wanted::default() });
+    let began = Instant::now();
     begin(&attempt);
     std::thread::sleep(Duration::from_millis(500));
-    let slow = attempt.source.snapshot().wire_bytes;
-    assert!(slow < 20_000_000, "{slow} bytes in half a second at 20 MB/s");
+    let (bytes, seconds) = (attempt.source.snapshot().wire_bytes, began.elapsed().as_secs_f64());
+    assert!((bytes as f64) < 20e6 * seconds + 10e6, "{bytes} bytes in {seconds} s at 20 MB/s");
     attempt.source.set_paused(true);
-    std::thread::sleep(Duration::from_millis(100));
+    std::thread::sleep(Duration::from_secs(1));
     let paused = attempt.source.snapshot().wire_bytes;
     std::thread::sleep(Duration::from_millis(200));
     assert!(attempt.source.snapshot().wire_bytes - paused < 300_000);
@@ -234,7 +237,7 @@ fn a_guest_above_the_link_is_given_up_without_consent_at_the_deadline() {
     let lab = Lab::new(64 << 20);
     lab.guest.write_pages(0, PAGES, 1);
     lab.guest.run(0, PAGES, 9, 0);
-    let wanted = Wanted { bandwidth: 60_000_000, budget_ms: 20.0, deadline_ms: 3000.0, ..Wanted::default() };
+    let wanted = Wanted { bandwidth: 60_000_000, budget_ms: 1.0, deadline_ms: 3000.0, ..Wanted::default() };
     let attempt = lab.start(&wanted);
     begin(&attempt);
     let answer = attempt.source.converged().wait().expect("an answer");
@@ -265,13 +268,14 @@ fn post_copy_serves_faults_and_pushes_the_rest() {
         lab.guest.write_pages(0, 8000, seed);
         lab.guest.run(0, 8000, seed, 0);
         let wanted = Wanted {
-            bandwidth: 60_000_000, budget_ms: 20.0, post_copy: true, ..Wanted::default()
+            bandwidth: 60_000_000, budget_ms: 1.0, post_copy: true, ..Wanted::default()
         };
         let attempt = lab.start(&wanted);
         begin(&attempt);
         let answer = attempt.source.converged().wait().expect("an answer");
         assert!(matches!(answer.decision, Decision::PostCopy { .. }), "{answer:?}");
         lab.guest.stop();
+        lab.guest.write_pages(0, 2000, seed + 2);
         lab.guest.zero_pages(40, 2);
         let finished = attempt.source.finish_memory(FinishMode::PostCopy).expect("asked").wait();
         let finished = finished.expect("the list");

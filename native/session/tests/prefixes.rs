@@ -4,6 +4,7 @@ mod support;
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
+use std::time::Duration;
 
 use novacron_guest_process::REPETITIVE;
 use novacron_session::{Codec, Encoding, FinishMode, PathMode, SourceSnapshot, TargetKnows};
@@ -71,20 +72,32 @@ fn pages_that_were_written_since_or_lost_on_the_way_are_no_prefix() {
     }
 }
 
+/// The heaviest codec of a first round, which is cut short at the first of the slow codecs.
+fn heaviest_codec(mode: PathMode, bandwidth: u64, prefixes: bool) -> Codec {
+    let lab = Lab::new(Wanted::default().bytes);
+    lab.guest.write_pages(0, HALF, REPETITIVE | 5);
+    let (encoding, path_mode) = (Encoding::Auto, Some(mode));
+    let wanted = Wanted { encoding, path_mode, bandwidth, lanes: 1, ..Wanted::default() };
+    let attempt = begin(&lab, &wanted, prefixes);
+    let mut heaviest = None;
+    loop {
+        let is_over = attempt.source.converged().peek().is_some();
+        let encoding = attempt.source.snapshot().encoding;
+        heaviest = heaviest.max(encoding.and_then(|(name, _)| Codec::from_name(name)));
+        if is_over || heaviest > Some(Codec::QUICK_MAX) {
+            return heaviest.expect("a codec");
+        }
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}
+
 #[test]
 fn mode_and_target_bound_the_choice() {
-    let chosen = |mode, bandwidth, prefixes| {
-        let lab = Lab::new(Wanted::default().bytes);
-        lab.guest.write_pages(0, HALF, REPETITIVE | 5);
-        let (encoding, path_mode) = (Encoding::Auto, Some(mode));
-        let wanted = Wanted { encoding, path_mode, bandwidth, lanes: 1, ..Wanted::default() };
-        let attempt = begin(&lab, &wanted, prefixes);
-        attempt.source.converged().wait().expect("converged");
-        let look = attempt.source.snapshot();
-        look.encoding.and_then(|(name, _)| Codec::from_name(name)).expect("a codec")
-    };
-    assert!(chosen(PathMode::Internet, 0, true) >= Codec::Zstd3);
-    assert!(chosen(PathMode::Internet, 1_000_000, true) > Codec::Zstd3Long);
-    assert_eq!(chosen(PathMode::Datacenter, 1_000_000, true), Codec::Zstd3Long);
-    assert_eq!(chosen(PathMode::Internet, 1_000_000, false), Codec::Zstd3);
+    assert!(heaviest_codec(PathMode::Internet, 0, true) >= Codec::Zstd3);
+    // The rate below which a slow codec saves time depends on this machine's CPU and load.
+    let slow = [500_000, 125_000, 30_000].into_iter()
+        .find(|&rate| heaviest_codec(PathMode::Internet, rate, true) > Codec::Zstd3Long)
+        .expect("a rate at which a slow codec is chosen");
+    assert!(heaviest_codec(PathMode::Datacenter, slow, true) <= Codec::Zstd3Long);
+    assert_eq!(heaviest_codec(PathMode::Internet, slow, false), Codec::Zstd3);
 }

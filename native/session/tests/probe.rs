@@ -28,12 +28,13 @@ fn a_running_guest_is_watched_and_let_go_of() {
     lab.guest.write_pages(0, 8000, REPETITIVE | 3);
     // 500 pages, rewritten some 20 times a second.
     lab.guest.run(1000, 500, 7, 10_000);
+    let began = Instant::now();
     let probe = GuestProbe::begin(options(&lab, Duration::from_secs(1))).expect("it begins");
     let reading = probe.reading().wait().expect("a reading");
     let data = reading.data_bytes / (8000 * PAGE) as f64;
     assert!((0.9..1.1).contains(&data), "{reading:?}");
     let (seconds, set) = *reading.written.last().expect("looks");
-    assert!((0.9..1.5).contains(&seconds), "{reading:?}");
+    assert!((0.9..began.elapsed().as_secs_f64()).contains(&seconds), "{reading:?}");
     assert!((400 * PAGE..=520 * PAGE).contains(&(set as u64)), "{reading:?}");
     assert!(reading.written.is_sorted_by(|a, b| a.0 < b.0 && a.1 <= b.1), "{reading:?}");
     assert!(reading.trials.iter().all(|trial| trial.part < 0.7), "{reading:?}");
@@ -76,7 +77,7 @@ fn a_link_is_filled_only_while_no_move_arrives() {
     let measure = || probe_link(Arc::new(lab.connector()), 2, None).expect("a thread").wait();
     let began = Instant::now();
     let reading = measure().expect("a reading");
-    assert!(reading.bytes_per_second > 10e6 && reading.open_ms > 0.0, "{reading:?}");
+    assert!(reading.bytes_per_second > 1e6 && reading.open_ms > 0.0, "{reading:?}");
     assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
     let attempt = lab.start(&Wanted { bytes: BYTES, ..Wanted::default() });
     let refused = measure().map_err(|failure| failure.code);

@@ -61,6 +61,7 @@ fn an_exact_move_is_found_exact_whatever_the_guest_does_meanwhile() {
         let (lab, attempt) = rounds(verification, InjectedFaults::default());
         switch_over(&attempt);
         assert_equal(&lab.guest, &attempt.incoming);
+        attempt.incoming.write_pages(100, 1, 5);
         attempt.incoming.run(100, 6000, 5, 50);
         let checked = check(&attempt);
         attempt.incoming.stop();

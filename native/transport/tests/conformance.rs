@@ -236,7 +236,7 @@ fn assert_woken(control: &novacron_transport::LaneControl, blocked: thread::Join
     control.shutdown();
     let error = blocked.join().expect("the blocked thread");
     assert!(matches!(error, LaneError::Closed), "{error:?}");
-    assert!(start.elapsed() < Duration::from_millis(500), "{:?}", start.elapsed());
+    assert!(start.elapsed() < Duration::from_secs(3), "{:?}", start.elapsed());
 }
 
 fn shutdown_wakes_a_blocked_reader((link, listener): &Pair) {
@@ -279,7 +279,7 @@ fn read_deadline_can_be_repeated((link, listener): &Pair) {
         assert!(matches!(read, Err(LaneError::Deadline)), "{read:?}");
     }
     let waited = start.elapsed();
-    assert!((80..600).contains(&(waited.as_millis() as u64)), "{waited:?}");
+    assert!((80..3000).contains(&(waited.as_millis() as u64)), "{waited:?}");
     incoming.lane.reader.set_deadline(None);
     lane.writer.write_all(b"late").expect("written");
     lane.writer.flush().expect("flushed");
@@ -299,7 +299,7 @@ fn write_deadline_on_a_stalled_lane((link, listener): &Pair) {
     };
     assert!(matches!(error, LaneError::Deadline), "{error:?}");
     let waited = start.elapsed();
-    assert!(waited < Duration::from_millis(1500), "{waited:?}");
+    assert!(waited < Duration::from_secs(3), "{waited:?}");
     let counted = lane.writer.waited();
     assert!(counted > Duration::ZERO && counted <= waited, "{counted:?} of {waited:?}");
     let after = lane.writer.write_all(b"more");

@@ -182,7 +182,7 @@ mod tests {
         assert!(mirror(limit, None) >= plain);
         assert!(mirror(limit, Some(Encoding::Off)) >= plain);
         assert!(mirror(0, Some(Encoding::Always(Codec::Zstd1))) < plain / 10);
-        let packed = mirror(limit, Some(Encoding::Auto));
+        let packed = mirror(limit / 10, Some(Encoding::Auto));
         assert!(packed < plain / 4, "{packed} of {plain} bytes");
     }
 }
