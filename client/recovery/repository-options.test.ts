@@ -29,8 +29,9 @@ it('reads locations, and refuses those with credentials without quoting them', (
   for (const text of ['', 'file://mnt', 's3://', 'ftp://a/b', 's3://me:hunter2@points', 's3://points/../a']) {
     expect(refusal(() => readRepositoryUrl(text))).toMatch(refusedWithoutSecret);
   }
-  expect(refusal(() => readStoreEndpoint('https://me:hunter2@s3.example', '--endpoint')))
-    .toMatch(refusedWithoutSecret);
+  for (const text of ['https://me:hunter2@s3.example', 'https://s3.example:90000']) {
+    expect(refusal(() => readStoreEndpoint(text, '--endpoint'))).toMatch(refusedWithoutSecret);
+  }
 });
 
 it('reads retention tiers, which must grow', () => {

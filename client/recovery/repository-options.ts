@@ -15,7 +15,8 @@ export function readRepositoryUrl(text: string): string {
 }
 
 export function readStoreEndpoint(text: string, option: string): string {
-  if (/^https?:\/\/[^\s@?#/]+(\/[^\s?#]*)?$/.test(text)) return text.replace(/(?<!\/)\/+$/, '');
+  const isUrl = /^https?:\/\/[^\s@?#/]+(\/[^\s?#]*)?$/.test(text) && URL.canParse(text);
+  if (isUrl) return text.replace(/(?<!\/)\/+$/, '');
   throw new CodedError('input/invalid',
     `${option} takes a URL without credentials, e.g. https://s3.example.com:9000`);
 }
