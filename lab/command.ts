@@ -23,10 +23,11 @@ export async function runCommand(
   command: readonly string[], options: CommandOptions = {},
 ): Promise<string> {
   const [program = '', ...args] = command;
+  const { timeoutMs = commandMsMax } = options;
   return await new Promise<string>((resolve, reject) => {
     const child = spawn(program, args, {
       stdio: ['pipe', 'pipe', 'pipe'],
-      timeout: options.timeoutMs ?? commandMsMax,
+      timeout: timeoutMs,
       killSignal: 'SIGKILL',
       env: { ...process.env, ...options.environment },
     });
@@ -41,7 +42,8 @@ export async function runCommand(
       if (status === 0) resolve(output);
       else {
         const words = complaint.trim().slice(-400) || `exit ${status ?? signal}`;
-        reject(new CodedError('internal', `${command.slice(0, 6).join(' ')}: ${words}`));
+        const late = child.killed ? ` did not end in ${timeoutMs / 1_000} s` : '';
+        reject(new CodedError('internal', `${command.slice(0, 6).join(' ')}${late}: ${words}`));
       }
     });
     child.stdin.on('error', () => undefined);
