@@ -79,8 +79,8 @@ fn a_fabric_that_breaks_is_tried_again_and_the_lanes_carry_the_rest() {
         begin(&attempt, if chunks == 0 { has_failed } else { has_written });
         let began = Instant::now();
         let (written, problem) = finish(&lab, &attempt);
-        // The lanes alone take two seconds, and three waits for a lost write would take fifteen.
-        assert!(began.elapsed() < Duration::from_secs(15), "{:?}: {problem:?}", began.elapsed());
+        // The lanes alone take two seconds, and two more waits for a lost write would take ten.
+        assert!(began.elapsed() < Duration::from_secs(10), "{:?}: {problem:?}", began.elapsed());
         assert!(problem.is_some());
         assert_eq!(written > 0, chunks > 0, "{written}");
     }

@@ -236,7 +236,8 @@ fn assert_woken(control: &novacron_transport::LaneControl, blocked: thread::Join
     control.shutdown();
     let error = blocked.join().expect("the blocked thread");
     assert!(matches!(error, LaneError::Closed), "{error:?}");
-    assert!(start.elapsed() < Duration::from_secs(3), "{:?}", start.elapsed());
+    // A longer limit would miss a lost wake-up, because a bundle's writer also polls each second.
+    assert!(start.elapsed() < Duration::from_millis(500), "{:?}", start.elapsed());
 }
 
 fn shutdown_wakes_a_blocked_reader((link, listener): &Pair) {
