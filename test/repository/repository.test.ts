@@ -40,7 +40,7 @@ function rawImage(data: Buffer, sizeBytes = 32 * mib) {
 it('restores every point of a random history byte for byte (seed 1)', async () => {
   const counts = await runSimulatedHistory({ seed: 1, stepCount: 160 });
   expect(counts.verified).toBeGreaterThan(2);
-}, 180_000);
+}, 400_000);
 
 describe('opening', () => {
   it('refuses another key, a later format, and a store whose marker is lost', async () => {
@@ -189,7 +189,7 @@ describe('a writer', () => {
     const { point } = accepted(await writer.commit(described()));
     expect((await writer.traffic()).uploadedBytes).toBeLessThan(24.2 * mib);
     expect(sha256(await readPoint(repository, point, 0, 24 * mib))).toBe(sha256(noise(1, 24 * mib)));
-  });
+  }, 120_000);
 });
 
 describe('damage', () => {

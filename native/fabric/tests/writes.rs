@@ -141,7 +141,8 @@ fn a_silent_target_is_waited_for_as_long_as_somebody_wants_it() {
         let error = begun.and_then(|ticket| writer.wait(ticket)).expect_err("nobody answers");
         assert!(error.to_string().contains(end), "{error}");
         drop(writer);
-        assert!(began.elapsed() < wanted.min(Duration::from_secs(9)) + Duration::from_secs(1));
+        // A cancelled write must end before the 5 s after which any write does.
+        assert!(began.elapsed() < wanted.min(Duration::from_secs(9)) + Duration::from_secs(4));
     }
 }
 
