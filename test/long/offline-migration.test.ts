@@ -10,7 +10,7 @@ import type { VmSpec } from '../../contracts/runner.ts';
 import { mib } from '../../contracts/units.ts';
 import { runCommand } from '../../lab/command.ts';
 import { hostStateDirectory } from '../../lab/compose.ts';
-import { diskPath, vmPaths } from '../../runners/hypervisor/vm-directory.ts';
+import { diskPath, readSpec, storeSpec, vmPaths } from '../../runners/hypervisor/vm-directory.ts';
 import { installRelease, releasedRunner } from '../support/earlier-build.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { completed, MoveStage, stageMsMax } from '../support/move-stage.ts';
@@ -26,7 +26,7 @@ const coldSpec: VmSpec = {
 
 describeInLab('stopped VMs and removed hosts', () => {
   let stage: MoveStage;
-  const pathsOn = (host: number) => vmPaths(join(hostStateDirectory(stage.lab, stage.lab.host(host)), 'vms'), cold);
+  const pathsOn = (host: number, vm = cold) => vmPaths(join(hostStateDirectory(stage.lab, stage.lab.host(host)), 'vms'), vm);
   const contentOn = (host: number): string[] => [diskPath(pathsOn(host), 'data'), pathsOn(host).firmwareVars]
     .map((path) => hash('sha256', readFileSync(path)));
   const request = () => ({ version: 1, request: stage.freshRequest() }) as const;
@@ -115,6 +115,18 @@ describeInLab('stopped VMs and removed hosts', () => {
     await stage.restart(runner);
     await wireBytesTo(1);
   }, 2 * stageMsMax);
+
+  it("takes the page group and the firewall from the ledger, whatever the source's spec says", async () => {
+    const vm = vmName('fenced');
+    const plain = { ...coldSpec, name: vm };
+    const isolation = { pageGroup: 'shop', firewall: {} };
+    await lifecycle({ step: 'create', input: { ...request(), spec: { ...plain, ...isolation }, host: hostName('h1'), start: false } });
+    await storeSpec(pathsOn(1, vm), { ...plain, pageGroup: 'bank' });
+    await completed((await stage.move({ vm, target: 'h2' })).outcome);
+    const { pageGroup, firewall } = (await readSpec(pathsOn(2, vm)))!;
+    expect({ pageGroup, firewall }).toEqual(isolation);
+    await completed((await stage.move({ vm, target: 'h1' })).outcome);
+  }, stageMsMax);
 
   it('moves a stopped VM on a shared volume; a removed host that returns ends its stale copy', async () => {
     const [vm, h1, h2] = [vmName('stale'), hostName('h1'), hostName('h2')];

@@ -10,5 +10,5 @@ export function requireSameVm({ vm, source }: StepInput, running: RunningVm): vo
 }
 
 /** The ledger decides whose pages the VM may reuse, and a source cannot drop its firewall. */
-export const withIsolationOf = (spec: VmSpec, running: RunningVm): RunningVm =>
-  ({ ...running, pageGroup: spec.pageGroup, firewall: spec.firewall ?? running.firewall });
+export const withIsolationOf = <Vm extends RunningVm | VmSpec>(spec: VmSpec, described: Vm): Vm =>
+  ({ ...described, pageGroup: spec.pageGroup, firewall: spec.firewall ?? described.firewall });

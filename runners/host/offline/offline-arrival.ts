@@ -14,6 +14,7 @@ import type { VmEntry } from '../../../contracts/ownership.ts';
 import type { VmPaths } from '../../hypervisor/vm-directory.ts';
 import { writeSparse } from '../file-transfer.ts';
 import type { HostContext } from '../host-context.ts';
+import { withIsolationOf } from '../incoming/source-claims.ts';
 import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
 import type { VmOperations } from '../vm/vm-operations.ts';
 import { requireFileSizes, requireStandaloneDisks } from './arrival-checks.ts';
@@ -53,7 +54,7 @@ export async function receiveVm(
   if (isHeld) {
     await link.send({ kind: 'held' });
   } else {
-    await hypervisor.createVm(offer.spec, {
+    await hypervisor.createVm(withIsolationOf(entry.spec, offer.spec), {
       origin: entry,
       resumes: wasBegun,
       fill: (home) => writeFiles(context, { link, offer, source, entry, wasBegun }, home),
