@@ -349,7 +349,7 @@ fn the_lease_stops_it_and_only_a_fresh_resume_lets_it_go_on() {
     await_state(pid, "SR", TIMEOUT);
     drop(client);
     // Nobody is connected any more, as after the runner's death: it ends all the same.
-    await_state(pid, "T", TIMEOUT);
+    await_state(pid, "T", Duration::from_secs(4));
     vm.connect().ask(r#"{"stop-vmm":{"signal":"kill"}}"#);
     assert_eq!(vm.exit()["leasePaused"], true);
 }

@@ -236,7 +236,7 @@ fn a_guest_above_the_link_is_given_up_without_consent_at_the_deadline() {
     let lab = Lab::new(64 << 20);
     lab.guest.write_pages(0, PAGES, 1);
     lab.guest.run(0, PAGES, 9, 0);
-    let wanted = Wanted { bandwidth: 60_000_000, budget_ms: 1.0, deadline_ms: 3000.0, ..Wanted::default() };
+    let wanted = Wanted { bandwidth: 60_000_000, budget_ms: 20.0, deadline_ms: 3000.0, ..Wanted::default() };
     let attempt = lab.start(&wanted);
     begin(&attempt);
     let answer = attempt.source.converged().wait().expect("an answer");

@@ -34,7 +34,7 @@ fn a_running_guest_is_watched_and_let_go_of() {
     let data = reading.data_bytes / (8000 * PAGE) as f64;
     assert!((0.9..1.1).contains(&data), "{reading:?}");
     let (seconds, set) = *reading.written.last().expect("looks");
-    assert!((0.9..began.elapsed().as_secs_f64()).contains(&seconds), "{reading:?}");
+    assert!((0.9..began.elapsed().as_secs_f64().min(3.0)).contains(&seconds), "{reading:?}");
     assert!((400 * PAGE..=520 * PAGE).contains(&(set as u64)), "{reading:?}");
     assert!(reading.written.is_sorted_by(|a, b| a.0 < b.0 && a.1 <= b.1), "{reading:?}");
     assert!(reading.trials.iter().all(|trial| trial.part < 0.7), "{reading:?}");
