@@ -24,8 +24,8 @@ const slowestCount = 10;
 const secondTriesMax = 4;
 /** End-to-end files that start no VM, and so get no second try. */
 const withoutVms = /\/(lab-network|gossip)\.test\.ts$/;
-/** The line that a test prints when something it needs is missing. */
-const skipPattern = /\b(?:skipped:|are skipped|is skipped)/i;
+/** The line that a test prints when something it needs is missing; not a tool's count. */
+const skipPattern = /\b(?:skipped:(?! \d+\s*(?:[;,|]|$))|are skipped|is skipped)/i;
 
 /** Projects that run in a network namespace with no route out: SDKs and servers may call home. */
 const isolatedProjects = ['e2e', 'long-isolated'];

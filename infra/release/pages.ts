@@ -71,10 +71,11 @@ function recordPage(record: ReleaseRecord | null): string {
   if (record === null) return `# Release record\n\n${method} has not recorded any result yet.\n`;
   const machines =
     new Set(record.steps.flatMap((one) => currentResult(record, one)?.machine ?? []));
+  const where = machines.size === 0 ? '' : `, which ran on ${[...machines].join(', and on ')}`;
   return `${[
     '# Release record',
-    `${verdictOf(record)} The table counts the steps of ${method}, which ran on ${
-      [...machines].join(', and on ')}. [The record](release.json) has the commands and figures.`,
+    `${verdictOf(record)} The table counts the steps of ${method}${where}. `
+      + '[The record](release.json) has the commands and figures.',
     table(groupHeadings, groupRows(record)),
     '## Coverage figures',
     table(['language', 'lines', 'covered'], coverageRows(record)),

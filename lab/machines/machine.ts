@@ -107,7 +107,8 @@ export class Machine {
     child.stdin.on('error', () => undefined).end(input);
     const [stdout, stderr] =
       await Promise.all([text(child.stdout), text(child.stderr), once(child, 'close')]);
-    return { code: child.exitCode, stdout, stderr };
+    const timeout = child.killed ? `\nThe lab killed it after ${commandMsMax / 1000} s.` : '';
+    return { code: child.exitCode, stdout, stderr: stderr + timeout };
   }
 
   /** Returns the script's standard output. Throws with all of its output if it fails. */
