@@ -116,7 +116,7 @@ export async function controlWorkerOptions(
       ...(reports && drillReportActivities(reports, metrics?.noteDrill)),
     },
     dataConverter: workerDataConverter(payloadKeysPath),
-    // A cached migration takes about 1 MB; further ones are replayed, which takes milliseconds.
+    // A cached workflow takes about 3 MB; further ones are replayed, which takes milliseconds.
     maxCachedWorkflows: 200,
     // How long a workflow task waits for a killed worker before another one takes it.
     stickyQueueScheduleToStartTimeout: timing.workflowTaskTimeoutMs,
