@@ -57,6 +57,8 @@ async function prepare(client: Client): Promise<boolean> {
   const added = await asAdmin(() => registerSearchAttributes(client));
   await withRetries(() => createSchedules(client));
   if (added === null) await requireSearchAttributes(client);
+  // Temporal refuses new attributes until it has refreshed its cache.
+  else await asAdmin(() => requireSearchAttributes(client));
   return isNew === true;
 }
 

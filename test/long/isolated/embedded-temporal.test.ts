@@ -9,7 +9,10 @@ import type { Client } from '@temporalio/client';
 import { msToTs, optionalTsToMs } from '@temporalio/common/lib/time.js';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { connectTemporal } from '../../../client/temporal/connection.ts';
+import { missingSearchAttributes } from '../../../client/temporal/search-attributes.ts';
 import { findTemporal } from '../../../infra/cluster/temporal-setup.ts';
+import { registerNamespace } from '../../../infra/temporal/namespace.ts';
+import { prepareNamespace } from '../../../infra/temporal/preparation.ts';
 import { hasTemporalServer } from '../../../infra/temporal/programs.ts';
 import { serverPorts } from '../../../infra/temporal/server-config.ts';
 import { runCommand } from '../../../lab/command.ts';
@@ -56,6 +59,23 @@ describeWith('the embedded Temporal', hasTemporalServer() ? [] : ["Temporal's se
     }
   }
   const refusal = (changes = {}) => serving(changes, async () => undefined);
+
+  it('says that a namespace is ready only once its search attributes can be used', async () => {
+    await serving({ dynamicConfig: { 'system.namespaceCacheRefreshInterval': '8s' } }, async (client) => {
+      expect.soft(await missingSearchAttributes(client)).toEqual([]);
+
+      const target = { address: `127.0.0.1:${port}`, namespace: 'existing', tls: null };
+      const other = await connectTemporal(target, null);
+      try {
+        await registerNamespace(other);
+        expect(await retry(() => missingSearchAttributes(other))).not.toEqual([]);
+        await prepareNamespace(target);
+        expect(await missingSearchAttributes(other)).toEqual([]);
+      } finally {
+        await other.connection.close();
+      }
+    });
+  });
 
   it('finishes an interrupted first start, and keeps workflows and settings through a kill', async () => {
     mkdirSync(`${databasePath}.partial`);
