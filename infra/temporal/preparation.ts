@@ -16,7 +16,8 @@ import { createSchedules, registerNamespace, registerSearchAttributes } from './
 
 /** A cluster needs some ten seconds to start, and ten more until all parts know a new namespace. */
 const waitMsMax = 120_000;
-const retryEveryMs = 500;
+/** A check of the attributes takes seven queries, and Temporal allows ten a second by default. */
+const retryEveryMs = 1_000;
 
 /** Other fields belong to the process whose configuration it is. */
 const configFile = z.looseObject({ temporal: z.looseObject(temporalTarget.shape) });
