@@ -2,6 +2,7 @@
 
 mod support;
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::time::Duration;
@@ -72,20 +73,21 @@ fn pages_that_were_written_since_or_lost_on_the_way_are_no_prefix() {
     }
 }
 
-/// The heaviest codec of a first round, which is cut short at the first of the slow codecs.
-fn heaviest_codec(mode: PathMode, bandwidth: u64, prefixes: bool) -> Codec {
+/// The codecs of a first round, which is cut short at the first of the slow ones.
+fn codecs(mode: PathMode, bandwidth: u64, prefixes: bool) -> BTreeSet<Codec> {
     let lab = Lab::new(Wanted::default().bytes);
     lab.guest.write_pages(0, HALF, REPETITIVE | 5);
     let (encoding, path_mode) = (Encoding::Auto, Some(mode));
     let wanted = Wanted { encoding, path_mode, bandwidth, lanes: 1, ..Wanted::default() };
     let attempt = begin(&lab, &wanted, prefixes);
-    let mut heaviest = None;
+    let mut seen = BTreeSet::new();
     loop {
         let is_over = attempt.source.converged().peek().is_some();
         let encoding = attempt.source.snapshot().encoding;
-        heaviest = heaviest.max(encoding.and_then(|(name, _)| Codec::from_name(name)));
-        if is_over || heaviest > Some(Codec::QUICK_MAX) {
-            return heaviest.expect("a codec");
+        seen.extend(encoding.and_then(|(name, _)| Codec::from_name(name)));
+        if is_over || seen.last() > Some(&Codec::QUICK_MAX) {
+            assert!(!seen.is_empty());
+            return seen;
         }
         std::thread::sleep(Duration::from_millis(5));
     }
@@ -93,11 +95,11 @@ fn heaviest_codec(mode: PathMode, bandwidth: u64, prefixes: bool) -> Codec {
 
 #[test]
 fn mode_and_target_bound_the_choice() {
-    assert!(heaviest_codec(PathMode::Internet, 0, true) >= Codec::Zstd3);
+    assert!(codecs(PathMode::Internet, 0, true).first() >= Some(&Codec::Zstd3));
     // The rate below which a slow codec saves time depends on this machine's CPU and load.
     let slow = [500_000, 125_000, 30_000].into_iter()
-        .find(|&rate| heaviest_codec(PathMode::Internet, rate, true) > Codec::Zstd3Long)
+        .find(|&rate| codecs(PathMode::Internet, rate, true).last() > Some(&Codec::Zstd3Long))
         .expect("a rate at which a slow codec is chosen");
-    assert!(heaviest_codec(PathMode::Datacenter, slow, true) <= Codec::Zstd3Long);
-    assert_eq!(heaviest_codec(PathMode::Internet, slow, false), Codec::Zstd3);
+    assert!(codecs(PathMode::Datacenter, slow, true).last() <= Some(&Codec::Zstd3Long));
+    assert_eq!(codecs(PathMode::Internet, slow, false).last(), Some(&Codec::Zstd3));
 }
