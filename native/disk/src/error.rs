@@ -40,7 +40,10 @@ impl fmt::Display for GateError {
             Self::Deadline => f.write_str("timed out"),
             Self::NoExport => f.write_str("the NBD server has no such export"),
             Self::NotConnected => f.write_str("no connection to the NBD server"),
-            Self::FlushFailed(code) => write!(f, "the NBD server could not flush: error {code}"),
+            Self::FlushFailed(code) => {
+                let cause = io::Error::from_raw_os_error(*code as i32);
+                write!(f, "the NBD server could not flush: {cause}")
+            }
             Self::Closed => f.write_str("the gate was closed"),
             Self::Io(cause) => write!(f, "{cause}"),
         }

@@ -2,7 +2,7 @@
 //! block digests) and writes to it.
 
 use std::collections::VecDeque;
-use std::io::{Error, ErrorKind, Read, Write};
+use std::io::{Error, Read, Write};
 use std::iter;
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -281,7 +281,9 @@ fn replies(
         let mut data = vec![0; length as usize];
         server.read_exact(&mut data)?;
         if kind & CHUNK_ERROR_BIT != 0 {
-            return Err(Error::new(ErrorKind::InvalidData, "the server could not read").into());
+            // NBD's error numbers are those of Linux.
+            let number = data.first_chunk().ok_or(GateError::Protocol("error without a number"))?;
+            return Err(Error::from_raw_os_error(i32::from_be_bytes(*number)).into());
         }
         each(kind, &data)?;
         if flags & CHUNK_DONE != 0 {

@@ -2,7 +2,7 @@
 
 use novacron_disk::{GateCounts, GateError, GateOptions, HeldBlocks, Image, Marks, NbdGate, Stream};
 use std::fs;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
@@ -47,6 +47,25 @@ struct Bench {
 
 impl Bench {
     fn new(format: &str, size: &str, options: GateOptions) -> Self {
+        Self::serving(format, size, options, str::to_owned)
+    }
+
+    /// Every request of this kind fails with ENOSPC, at the first byte if it has a position.
+    fn full_at(kind: &str) -> Self {
+        let sector = if kind == "flush" { -1 } else { 0 };
+        let rule = format!(r#"{{"event":"none","iotype":"{kind}","errno":28,"sector":{sector}}}"#);
+        Self::serving("raw", "32M", GateOptions::TARGET, |path| {
+            let image = format!(r#""image":{{"driver":"file","filename":"{path}"}}"#);
+            format!(r#"json:{{"file":{{"driver":"blkdebug","inject-error":[{rule}],{image}}}}}"#)
+        })
+    }
+
+    fn serving(
+        format: &str,
+        size: &str,
+        options: GateOptions,
+        name_of: impl Fn(&str) -> String,
+    ) -> Self {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         let directory =
@@ -58,7 +77,7 @@ impl Bench {
         let server = Command::new("qemu-nbd")
             .args(["-t", "-e", "8", "-f", format, "--discard=unmap", "-k"])
             .arg(&socket)
-            .arg(&image)
+            .arg(name_of(&image))
             .spawn()
             .expect("qemu-nbd");
         let until = Instant::now() + TIMEOUT;
@@ -650,6 +669,41 @@ fn a_server_that_dies_with_writes_is_not_proof() {
     assert_eq!(bench.gate.counts().writes_lost, 1);
     bench.gate.settle_lost();
     bench.gate.raise(2, TIMEOUT).expect("raised");
+}
+
+fn assert_full(outcome: Result<(), GateError>) {
+    let is_full = matches!(&outcome, Err(GateError::Io(e)) if e.kind() == ErrorKind::StorageFull);
+    assert!(is_full, "{outcome:?}");
+}
+
+#[test]
+fn a_failed_write_names_its_cause_and_is_not_counted_as_complete() {
+    if !has_qemu() {
+        return;
+    }
+    let bench = Bench::full_at("write");
+    let mut image = Image::open(bench.connect(), "", Marks::Data).expect("an image");
+    image.write(1 << 20, &[1; 4096]).expect("a write");
+    let digest = bench.gate.counts().writes_digest;
+    assert_full(image.write(0, &[2; 4096]));
+    let counts = bench.gate.counts();
+    assert_eq!((counts.writes_completed, counts.writes_failed, counts.writes_in_flight), (1, 1, 0));
+    assert_eq!(counts.writes_digest, digest);
+}
+
+#[test]
+fn a_failed_flush_is_not_proof() {
+    if !has_qemu() {
+        return;
+    }
+    let bench = Bench::full_at("flush");
+    let mut image = Image::open(bench.connect(), "", Marks::Data).expect("an image");
+    image.write(0, &[1; 4096]).expect("a write");
+    let flushed = bench.gate.flush(TIMEOUT);
+    assert!(matches!(flushed, Err(GateError::FlushFailed(28))), "{flushed:?}");
+    assert!(flushed.is_err_and(|error| error.to_string().contains("No space left")));
+    assert_eq!(bench.gate.counts().flushes, 0);
+    assert_full(image.flush());
 }
 
 const SIGSTOP: i32 = 19;
