@@ -671,8 +671,8 @@ fn a_server_that_dies_with_writes_is_not_proof() {
     bench.gate.raise(2, TIMEOUT).expect("raised");
 }
 
-fn assert_full(outcome: Result<(), GateError>) {
-    let is_full = matches!(&outcome, Err(GateError::Io(e)) if e.kind() == ErrorKind::StorageFull);
+fn assert_full(outcome: &Result<(), GateError>) {
+    let is_full = matches!(outcome, Err(GateError::Io(e)) if e.kind() == ErrorKind::StorageFull);
     assert!(is_full, "{outcome:?}");
 }
 
@@ -685,7 +685,7 @@ fn a_failed_write_names_its_cause_and_is_not_counted_as_complete() {
     let mut image = Image::open(bench.connect(), "", Marks::Data).expect("an image");
     image.write(1 << 20, &[1; 4096]).expect("a write");
     let digest = bench.gate.counts().writes_digest;
-    assert_full(image.write(0, &[2; 4096]));
+    assert_full(&image.write(0, &[2; 4096]));
     let counts = bench.gate.counts();
     assert_eq!((counts.writes_completed, counts.writes_failed, counts.writes_in_flight), (1, 1, 0));
     assert_eq!(counts.writes_digest, digest);
@@ -703,7 +703,7 @@ fn a_failed_flush_is_not_proof() {
     assert!(matches!(flushed, Err(GateError::FlushFailed(28))), "{flushed:?}");
     assert!(flushed.is_err_and(|error| error.to_string().contains("No space left")));
     assert_eq!(bench.gate.counts().flushes, 0);
-    assert_full(image.flush());
+    assert_full(&image.flush());
 }
 
 const SIGSTOP: i32 = 19;
