@@ -16,6 +16,7 @@ use crate::{HELLO_BYTES_MAX, Incoming, LaneError, LinkError, Listener, PeerIdent
 use rustls::ServerConfig;
 use rustls::server::UnbufferedServerConnection;
 use std::collections::{HashMap, VecDeque};
+use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
@@ -28,6 +29,8 @@ use std::time::{Duration, Instant};
 const ARRIVALS_MAX: usize = 64;
 /// Refusals kept for the log between two reads.
 const REFUSALS_MAX: usize = 64;
+/// Further ports that a listener on any port tries.
+const PORT_RETRIES: u8 = 32;
 /// How long a refused peer gets to read why, before the socket closes on it.
 const FAREWELL: Duration = Duration::from_millis(500);
 /// Pause after the kernel had no descriptor left for a new connection.
@@ -136,12 +139,20 @@ impl Acceptor {
         // better here than in its first move. What fails here would fail in a handshake, and say
         // so.
         let _ = config.crypto_provider().secure_random.fill(&mut [0]);
-        let listener = listen(address, &options.socket).map_err(LinkError::Unreachable)?;
-        let address = listener.local_addr().map_err(LinkError::Unreachable)?;
         let (wake, woken) = UnixStream::pair().map_err(LinkError::Unreachable)?;
         let shared = Arc::<Shared>::default();
-        let by_udp = || quic::Server::bind(address, credentials, options.clone(), shared.clone());
-        let quic = options.quic.then(by_udp).transpose()?;
+        // The kernel chooses a port that is free for TCP, which may be in use for UDP.
+        let mut retries = if address.port() == 0 { PORT_RETRIES } else { 0 };
+        let (listener, address, quic) = loop {
+            let listener = listen(address, &options.socket).map_err(LinkError::Unreachable)?;
+            let bound = listener.local_addr().map_err(LinkError::Unreachable)?;
+            let by_udp = || quic::Server::bind(bound, credentials, options.clone(), shared.clone());
+            match options.quic.then(by_udp).transpose() {
+                Err(LinkError::Unreachable(cause))
+                    if cause.kind() == ErrorKind::AddrInUse && retries > 0 => retries -= 1,
+                quic => break (listener, bound, quic?),
+            }
+        };
         let mut hall = Hall {
             listener,
             woken,
@@ -454,7 +465,7 @@ impl Hall {
         for _ in 0..TAKEN_AT_ONCE_MAX {
             match self.listener.accept() {
                 Ok((stream, from)) => self.welcome(stream, from),
-                Err(e) if e.kind() == std::io::ErrorKind::WouldBlock => return,
+                Err(e) if e.kind() == ErrorKind::WouldBlock => return,
                 Err(e) if matches!(e.raw_os_error(), Some(libc::EMFILE | libc::ENFILE)) => {
                     self.exhausted_until = Some(Instant::now() + EXHAUSTED_PAUSE);
                     return;

@@ -52,6 +52,16 @@ fn stranger(to: SocketAddr, group: &'static dyn SupportedKxGroup, proves: bool) 
 }
 
 #[test]
+fn a_listener_on_any_port_avoids_ports_that_are_in_use_for_udp() {
+    // One ephemeral port in a hundred, so about six listeners meet one.
+    let _in_use: Vec<_> = (0..300).map(|_| socket(1)).collect();
+    for _ in 0..600 {
+        let (_, acceptor) = quic_pair(AcceptorOptions::default(), |address| address);
+        assert!(UdpSocket::bind(acceptor.address()).is_err(), "the listener lacks its UDP port");
+    }
+}
+
+#[test]
 fn no_key_agreement_but_the_hybrid_one_is_taken() {
     let (_, acceptor) = quic_pair(AcceptorOptions::default(), |address| address);
     stranger(acceptor.address(), aws_lc_rs::kx_group::X25519, true);
