@@ -6,6 +6,7 @@ import type { Socket } from 'node:dgram';
 import { once } from 'node:events';
 import { pino } from 'pino';
 import { afterEach, expect, test } from 'vitest';
+import { freePort } from '../free-port.ts';
 import { GossipSocket } from './gossip-socket.ts';
 import type { KnownRunner } from './gossip-socket.ts';
 
@@ -35,7 +36,7 @@ afterEach(async () => {
 });
 
 const pemOf = (key: KeyObject): string => key.export({ type: 'spki', format: 'pem' }).toString();
-const open = (signingKey: KeyObject, port = 0): Promise<GossipSocket> => GossipSocket.open({
+const open = (signingKey: KeyObject, port: number): Promise<GossipSocket> => GossipSocket.open({
   signingKey, log, listen: { address, port }, nowMs: () => performance.now() * speed, everyMs: 100 / speed,
   timeMs: () => Date.now() * speed,
 });
@@ -43,7 +44,7 @@ const open = (signingKey: KeyObject, port = 0): Promise<GossipSocket> => GossipS
 /** A runner whom others reach by a relay only. */
 async function start(name: string): Promise<Runner> {
   const { privateKey: signingKey, publicKey } = generateKeyPairSync('ed25519');
-  const member = await open(signingKey);
+  const member = await open(signingKey, await freePort());
   const relay = createSocket('udp4');
   relay.bind({ address, port: 0 });
   await once(relay, 'listening');

@@ -11,6 +11,7 @@ import type { HostName } from '../../contracts/identity.ts';
 import { Random } from '../../lab/sim/random.ts';
 import { revokeCertificates } from '../../lib/pki/revocation.ts';
 import { quantile } from '../../lib/quantile.ts';
+import { freePort } from '../../runners/free-port.ts';
 import { MemoryAdmission } from '../../runners/host/vm/memory-admission.ts';
 import type { HostContext } from '../../runners/host/host-context.ts';
 import { HostGossip } from '../../runners/host/gossip/host-gossip.ts';
@@ -38,7 +39,7 @@ async function start(name: HostName): Promise<{ readonly gossip: HostGossip; rea
   const { files, revoked } = ledger;
   const tls = files(asHost(name));
   const peers = await servePeerLinks({
-    address, port: 0, log: silent, tls: { material: tls, revoked }, sides: [gossip],
+    address, port: await freePort(), log: silent, tls: { material: tls, revoked }, sides: [gossip],
     greet: () => ({ code: 'link/refused', detail: 'no moves here' }),
   });
   const path = await openBadPath(peers.port, { random, delayMs: 75, jitterMs: 30, lost: 0.05, repeated: 0.02 });

@@ -15,6 +15,7 @@ import { createAuthority, issueCertificate } from '../../lib/pki/certificates.ts
 import type { IssuedFiles } from '../../lib/pki/certificates.ts';
 import { createRevocationList, openRevocationList } from '../../lib/pki/revocation.ts';
 import type { RevocationList } from '../../lib/pki/revocation.ts';
+import { freePort } from '../../runners/free-port.ts';
 import { directoryStorage } from '../../runners/group/ledger-log/log-storage.ts';
 import { signTransferRecord } from '../../runners/ownership/signing.ts';
 import { connectLedger } from '../../client/ledger/client.ts';
@@ -139,7 +140,7 @@ export async function servedLedger(identities: readonly Identity[]): Promise<Ser
     });
     return { core, server };
   };
-  let running = await start(0);
+  let running = await start(await freePort());
   let up = true;
   const clients = new Map<string, Ledger>();
   const { port } = running.server;

@@ -2,13 +2,13 @@
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { copyFileSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { createServer, type AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { Client } from 'pg';
 import { createAuthority, issueCertificate } from '../../lib/pki/certificates.ts';
 import { retryOnError } from '../../lib/poll.ts';
+import { freePort } from '../../runners/free-port.ts';
 
 const run = promisify(execFile);
 const isRoot = process.getuid?.() === 0;
@@ -62,10 +62,7 @@ export async function startPostgres() {
   copyFileSync(tls.keyPath, join(dir, 'key.pem'));
   if (isRoot) await run('chown', ['-R', 'postgres', dir]);
   await run(...command('initdb', '-D', 'primary', '-U', 'postgres', '--auth-local=trust', '--auth-host=scram-sha-256', '--no-sync'), { cwd: dir });
-  const probe = createServer().listen(0, '127.0.0.1');
-  await once(probe, 'listening');
-  const { port } = probe.address() as AddressInfo;
-  await once(probe.close(), 'close');
+  const port = await freePort();
   const primary = await startServer(dir, 'primary', '127.0.0.1,127.0.0.3', port);
   const servers = [primary];
   let count = 0;

@@ -6,8 +6,6 @@ import { spawn } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { request } from 'node:https';
-import { createServer } from 'node:net';
-import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -33,6 +31,7 @@ import {
   connectTemporal, temporalConnectionOptions, workerDataConverter,
 } from '../../client/temporal/connection.ts';
 import type { TemporalTarget } from '../../client/temporal/connection.ts';
+import { freePort } from '../../runners/free-port.ts';
 import { serveLedger } from '../../runners/ledger/server.ts';
 import type { LedgerServer } from '../../runners/ledger/server.ts';
 import { FakeDatacentre } from './support/fake-datacentre.ts';
@@ -44,14 +43,6 @@ const folder = mkdtempSync(join(tmpdir(), 'novacron-processes-'));
 const root = fileURLToPath(new URL('../..', import.meta.url));
 const payloadKeysPath = join(folder, 'payload-keys.json');
 const children: ChildProcess[] = [];
-
-async function freePort(): Promise<number> {
-  const probe = createServer();
-  await new Promise<void>((resolve) => probe.listen(0, '127.0.0.1', resolve));
-  const { port } = probe.address() as AddressInfo;
-  await new Promise((resolve) => probe.close(resolve));
-  return port;
-}
 
 /** Starts a program of ours and waits for its line with msg "ready". */
 async function start(program: string, config: object): Promise<ChildProcess> {

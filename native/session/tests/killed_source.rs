@@ -102,7 +102,8 @@ fn kill_9_of_the_targets_mover_costs_no_page() {
     let name = format!("/dev/shm/novacron-test-{}-killed", std::process::id());
     let (memory, told_path) = (PathBuf::from(&name), PathBuf::from(format!("{name}-told")));
     let incoming = GuestProcess::start(&memory, BYTES);
-    let free = TcpListener::bind("127.0.0.1:0").expect("a port");
+    // Its own address, so that no other socket takes the port between two movers.
+    let free = TcpListener::bind("127.0.0.77:0").expect("a port");
     let address = free.local_addr().expect("an address");
     drop(free);
     let place = Place { memory, told: told_path, vmm: incoming.pid(), address };
