@@ -261,9 +261,27 @@ fn acknowledgement(server: &mut impl Read) -> Result<(), GateError> {
     server.read_exact(&mut start)?;
     match (be32(&start, 0), be32(&start, 4)) {
         (SIMPLE_REPLY_MAGIC, 0) => Ok(()),
-        (SIMPLE_REPLY_MAGIC, number) => Err(Error::from_raw_os_error(number as i32).into()),
+        (SIMPLE_REPLY_MAGIC, number) => Err(server_error(number, b"")),
         _ => replies(&mut start.chain(server), |_, _| Ok(())),
     }
+}
+
+/// An error chunk holds a number, the length of a message, the message and perhaps an offset.
+fn chunk_error(data: &[u8]) -> GateError {
+    match data.get(6..).and_then(|rest| rest.get(..be16(data, 4).into())) {
+        Some(message) => server_error(be32(data, 0), message),
+        None => GateError::Protocol("truncated error"),
+    }
+}
+
+fn server_error(number: u32, message: &[u8]) -> GateError {
+    // NBD's error numbers are those of Linux.
+    let cause = Error::from_raw_os_error(number as i32);
+    let text = match message {
+        [] => format!("the NBD server reports: {cause}"),
+        _ => format!("the NBD server reports \"{}\": {cause}", message.escape_ascii()),
+    };
+    Error::new(cause.kind(), text).into()
 }
 
 /// Hands over kind and data of every chunk of an answer.
@@ -281,9 +299,7 @@ fn replies(
         let mut data = vec![0; length as usize];
         server.read_exact(&mut data)?;
         if kind & CHUNK_ERROR_BIT != 0 {
-            // NBD's error numbers are those of Linux.
-            let number = data.first_chunk().ok_or(GateError::Protocol("error without a number"))?;
-            return Err(Error::from_raw_os_error(i32::from_be_bytes(*number)).into());
+            return Err(chunk_error(&data));
         }
         each(kind, &data)?;
         if flags & CHUNK_DONE != 0 {

@@ -672,8 +672,10 @@ fn a_server_that_dies_with_writes_is_not_proof() {
 }
 
 fn assert_full(outcome: &Result<(), GateError>) {
-    let is_full = matches!(outcome, Err(GateError::Io(e)) if e.kind() == ErrorKind::StorageFull);
-    assert!(is_full, "{outcome:?}");
+    let Err(GateError::Io(error)) = outcome else { panic!("{outcome:?}") };
+    assert_eq!(error.kind(), ErrorKind::StorageFull, "{error}");
+    let text = error.to_string();
+    assert!(text.starts_with("the NBD server reports \"") && text.contains("failed"), "{text}");
 }
 
 #[test]
