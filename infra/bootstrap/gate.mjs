@@ -11,6 +11,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { functionArguments, releaseWords } from '../../native/release.mjs';
+import { cargoCauses, excerpt, fileCause } from './gate-causes.mjs';
 import { parts } from './integrations.mjs';
 import { cache, root } from './paths.mjs';
 import { findProgram } from './process.mjs';
@@ -24,8 +25,8 @@ const slowestCount = 10;
 const secondTriesMax = 4;
 /** End-to-end files that start no VM, and so get no second try. */
 const withoutVms = /\/(lab-network|gossip)\.test\.ts$/;
-/** The line that a test prints when something it needs is missing; not a tool's count. */
-const skipPattern = /\b(?:skipped:(?! \d+\s*(?:[;,|]|$))|are skipped|is skipped)/i;
+/** The line that a test prints when something it needs is missing. */
+const skipPattern = /\b(?:skipped:|are skipped|is skipped)/i;
 
 /** Projects that run in a network namespace with no route out: SDKs and servers may call home. */
 const isolatedProjects = ['e2e', 'long-isolated'];
@@ -68,6 +69,7 @@ const withSecondTry = async (first, runAgain) => {
   const repaired = first.failed - failed;
   return {
     ...first, failed, passed: first.passed + repaired, failures: second.failures,
+    causes: { ...first.causes, ...second.causes },
     unsteady: repaired > 0 ? first.failures.filter((name) => !second.failures.includes(name)) : [],
   };
 };
@@ -88,7 +90,7 @@ const cargoTests = async () => {
     passed: sum(/test result: .* (\d+) passed;/g), skipped: sum(/(\d+) ignored;/g),
     // A crate that does not compile reports no failed test.
     failed: code !== 0 && failed === 0 ? 1 : failed, tests: [],
-    reasons: [...reasonsIn(text), ...ignored],
+    reasons: [...reasonsIn(text), ...ignored], causes: cargoCauses(text),
     failures: [...text.matchAll(/^test (.+) \.\.\. FAILED$/gm)].map(([, name]) => name),
   };
 };
@@ -107,14 +109,18 @@ const vitest = async (project, filters) => {
     return { passed: 0, failed: 1, skipped: 0, tests: [], reasons: [], broken: [], failures };
   }
   const report = JSON.parse(readFileSync(file, 'utf8'));
-  const brokenFiles = report.testResults
-    .filter((one) => one.status === 'failed' && one.assertionResults.length === 0);
+  // These did not load, or a hook failed.
+  const brokenFiles = report.testResults.filter(({ status, assertionResults: all }) =>
+    status === 'failed' && all.every((one) => one.status !== 'failed'))
+    .map((one) => one.name.slice(root.length + 1));
   const failed = report.numFailedTests + brokenFiles.length;
   const tests = report.testResults.flatMap((one) => one.assertionResults.map((result) => ({
     name: `${one.name.slice(root.length + 1)}: ${result.fullName}`, ms: result.duration ?? 0,
-    failed: result.status === 'failed',
+    failed: result.status === 'failed', cause: result.failureMessages?.[0],
     skipped: result.status === 'pending' || result.status === 'skipped' || result.status === 'todo',
   })));
+  const causes = [...brokenFiles.map((name) => [name, fileCause(text, name)]),
+    ...tests.filter((test) => test.failed).map((test) => [test.name, test.cause])];
   const skippedNames = tests.filter((test) => test.skipped).map((test) => `skipped: ${test.name}`);
   return {
     passed: report.numPassedTests, failed: code !== 0 && failed === 0 ? 1 : failed,
@@ -125,8 +131,7 @@ const vitest = async (project, filters) => {
       .map((one) => one.name.slice(root.length + 1)),
     broken: report.testResults.filter((one) => one.status === 'failed')
       .map((one) => one.name.slice(root.length + 1)),
-    failures: [...brokenFiles.map((one) => one.name.slice(root.length + 1)),
-      ...tests.filter((test) => test.failed).map((test) => test.name)],
+    failures: causes.map(([name]) => name), causes: Object.fromEntries(causes),
   };
 };
 
@@ -212,13 +217,16 @@ const summarise = (results) => {
   }
   const reasons = new Set(results.flatMap(({ result }) => result.reasons));
   if (reasons.size > 0) console.log(`Skips and their reasons:\n  ${[...reasons].join('\n  ')}`);
+  const causes = Object.assign({}, ...results.map(({ result }) => result.causes));
+  const withCauses = (names) =>
+    names.flatMap((name) => [`  ${name}`, ...excerpt(causes[name] ?? '')]).join('\n');
   const unsteady = results.flatMap(({ result }) => result.unsteady ?? []);
   if (unsteady.length > 0) {
-    const names = unsteady.join('\n  ');
-    console.log(`Failed, then passed on the second try (each is a defect to fix):\n  ${names}`);
+    const names = withCauses(unsteady);
+    console.log(`Failed, then passed on the second try (each is a defect to fix):\n${names}`);
   }
   const failures = results.flatMap(({ result }) => result.failures);
-  if (failures.length > 0) console.log(`Failed:\n  ${failures.join('\n  ')}`);
+  if (failures.length > 0) console.log(`Failed:\n${withCauses(failures)}`);
   console.log(`\n${total.passed} passed, ${total.failed} failed, ${total.skipped} skipped`);
   const passedFiles = results.flatMap(({ result }) => result.passedFiles ?? []).sort();
   return { kind: 'summary', ...total, failures, unsteady, skips: [...reasons], passedFiles };

@@ -89,7 +89,7 @@ it('exports what focus-validator accepts, with the total of the report', async (
     writeFileSync(join(dir, 'focus.csv'), text);
     const output = await succeed([join(tool, 'bin/focus-validator'), '--data-file', join(dir, 'focus.csv'), '--validate-version', '1.2',
       '--block-download', '--applicability-criteria', criteria], { cwd: join(tool, 'lib/python3.12/site-packages') });
-    return { summary: /^Total: .*/m.exec(output)?.[0], failed: [...output.matchAll(/(\S+): FAIL/g)].map(([, rule]) => rule) };
+    return { summary: /^Total: .*Fail: \d+/m.exec(output)?.[0], failed: [...output.matchAll(/(\S+): FAIL/g)].map(([, rule]) => rule) };
   };
   const { summary, failed } = await validate(csv);
   console.info(`focus-validator on ${rows.length} rows: ${summary}; failed: ${failed.join(', ')}`);
