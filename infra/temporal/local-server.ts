@@ -3,8 +3,10 @@ import type { ChildProcess } from 'node:child_process';
 import { addAbortListener, once } from 'node:events';
 import { connect } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { Client } from '@temporalio/client';
 import type { Logger } from 'pino';
 import { connectTemporal } from '../../client/temporal/connection.ts';
+import { requireSearchAttributes } from '../../client/temporal/search-attributes.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { openRevocationList } from '../../lib/pki/revocation.ts';
 import { retryOnError } from '../../lib/poll.ts';
@@ -32,14 +34,18 @@ const isRunning = (server: ChildProcess): boolean =>
 
 /** Prepares the namespace as soon as the server responds. Returns early if the server exits. */
 async function prepare({ port, namespace }: EmbeddedConfig, server: ChildProcess): Promise<void> {
-  await retryOnError(async () => {
+  const retry = (step: (client: Client) => Promise<void>) => retryOnError(async () => {
     const client =
       await connectTemporal({ address: `${loopback}:${port}`, namespace, tls: null }, null);
-    await prepareEmbeddedNamespace(client).finally(() => client.connection.close());
-  }, { timeoutMs: startMsMax, intervalMs: retryEveryMs, isTransient: () => isRunning(server) },
-  ).catch((error: unknown) => {
+    await step(client).finally(() => client.connection.close());
+  }, { timeoutMs: startMsMax, intervalMs: retryEveryMs, isTransient: () => isRunning(server) });
+  try {
+    await retry(prepareEmbeddedNamespace);
+    // Temporal refuses new attributes until it has refreshed its cache.
+    await retry(requireSearchAttributes);
+  } catch (error) {
     if (isRunning(server)) throw error;
-  });
+  }
 }
 
 export const openFront = async (

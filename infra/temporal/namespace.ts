@@ -3,7 +3,6 @@ import { ScheduleAlreadyRunning, ScheduleOverlapPolicy } from '@temporalio/clien
 import type { Client } from '@temporalio/client';
 import { msToTs, optionalTsToMs } from '@temporalio/common/lib/time.js';
 import { grpcErrorOf, grpcStatus } from '../../client/failure-of-error.ts';
-import { requireSearchAttributes } from '../../client/temporal/search-attributes.ts';
 import { controlTaskQueue } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
 import { migrationSearchAttributes } from '../../contracts/migration.ts';
@@ -84,12 +83,11 @@ async function raiseDefaultRetention(client: Client): Promise<void> {
 
 /**
  * Prepares the namespace of a Temporal that is NovaCron's alone. Idempotent. It throws until the
- * server's cache has the new namespace and attributes, so the caller retries.
+ * server's cache has the new namespace, so the caller retries.
  */
 export async function prepareEmbeddedNamespace(client: Client): Promise<void> {
   await registerNamespace(client);
   await raiseDefaultRetention(client);
   await registerSearchAttributes(client);
   await createSchedules(client);
-  await requireSearchAttributes(client);
 }
