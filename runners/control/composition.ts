@@ -116,7 +116,7 @@ export async function controlWorkerOptions(
       ...(reports && drillReportActivities(reports, metrics?.noteDrill)),
     },
     dataConverter: workerDataConverter(payloadKeysPath),
-    // A cached workflow takes about 3 MB; further ones are replayed, which takes milliseconds.
+    // This bounds the worker's memory. Further workflows are replayed, which takes milliseconds.
     maxCachedWorkflows: 200,
     // How long a workflow task waits for a killed worker before another one takes it.
     stickyQueueScheduleToStartTimeout: timing.workflowTaskTimeoutMs,
