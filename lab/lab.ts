@@ -4,7 +4,7 @@
  * elsewhere (compose.ts, bench/, tests).
  */
 import {
-  cpSync, existsSync, mkdirSync, readFileSync, rmSync, rmdirSync, writeFileSync,
+  cpSync, existsSync, globSync, mkdirSync, readFileSync, rmSync, rmdirSync, writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
 import { CodedError } from '../contracts/failures.ts';
@@ -200,10 +200,19 @@ export class Lab {
     return join(this.directories.data, 'logs', `${name}.log`);
   }
 
-  /** Copies the logs, which are removed with the lab. */
+  /** Copies the logs of processes, QEMUs and guests' consoles, which are removed with the lab. */
   keepLogs(folder: string): void {
-    const logs = join(this.directories.data, 'logs');
+    const { data } = this.directories;
+    const logs = join(data, 'logs');
     if (existsSync(logs)) cpSync(logs, folder, { recursive: true });
+    for (const log of globSync('*/vms/*/{vmm.log,run/serial.log}', { cwd: data })) {
+      try {
+        cpSync(join(data, log), join(folder, log.replaceAll('/', '-')));
+      } catch (error) {
+        // A runner may be removing the VM.
+        if (existsSync(join(data, log))) throw error;
+      }
+    }
   }
 
   /** Removes everything that the lab has made. */

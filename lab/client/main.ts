@@ -2,7 +2,7 @@
  * The outside client of a lab: lives in a namespace of its own on the VM segment. It writes to
  * Redis, asks the guest for an echo every few ms, and speaks to the witness. Commands come as JSON
  * lines on standard input, one answer line each: mark, report, read-back, read-back-after-boot,
- * witness, probe (a new connection: does anything answer?), fill, end.
+ * witness, probe (a new connection: does anything answer?), await-answer, fill, end.
  *
  * Two gaps are kept apart. `echo`: time between consecutive ICMP echoes, each sent on its own, so
  * that no transport's retransmission timer is in the figure. `redis`: time between consecutive
@@ -15,6 +15,7 @@ import { parseArgs } from 'node:util';
 import { retryOnError } from '../../lib/poll.ts';
 import { raiseThisProcess } from '../../runners/cpu-priority.ts';
 import { GapMeter, nowMs } from './gaps.ts';
+import { awaitAnswer, probe } from './probe.ts';
 import { RedisWriter } from './redis-writer.ts';
 import { WitnessLine } from './witness-line.ts';
 import type { WitnessRequest } from './witness-line.ts';
@@ -68,6 +69,7 @@ interface Command {
   readonly op: string;
   readonly request?: WitnessRequest;
   readonly bytes?: number;
+  readonly timeoutMs?: number;
 }
 
 interface Guest {
@@ -96,22 +98,6 @@ async function connectGuest(settings: ClientSettings, meter: GapMeter): Promise<
 /** A Redis that has just booted refuses reads until it has loaded its data. */
 const loadingMsMax = 60_000;
 
-/** A guest that does not answer a new connection in so long is asked again. */
-const probeMsMax = 1_000;
-
-/** Status of the guest over a connection of its own; null when nothing answers. */
-async function probe({ address, witnessPort: port }: ClientSettings): Promise<object> {
-  let line: WitnessLine | null = null;
-  try {
-    line = await WitnessLine.open({ address, port, connectMsMax: probeMsMax });
-    return { status: await line.ask({ op: 'status' }, probeMsMax) };
-  } catch {
-    return { status: null };
-  } finally {
-    line?.close();
-  }
-}
-
 async function run(settings: ClientSettings): Promise<void> {
   const echo = new GapMeter();
   const redis = new GapMeter();
@@ -126,6 +112,7 @@ async function run(settings: ClientSettings): Promise<void> {
       ackedWrites: writer.ackedWrites, connectionLost: writer.connectionLost,
     };
   };
+  const at = { address: settings.address, port: settings.witnessPort };
   const answer = async (command: Command): Promise<object> => {
     switch (command.op) {
       case 'start': writer.start(settings.writeEveryMs); return {};
@@ -135,7 +122,8 @@ async function run(settings: ClientSettings): Promise<void> {
       case 'read-back-after-boot': return await writer.readBackAfterBoot();
       case 'lost-write-times': return { times: await retryOnError(
         () => writer.lostWriteTimes(), { timeoutMs: loadingMsMax, intervalMs: 200 }) };
-      case 'probe': return await probe(settings);
+      case 'probe': return { status: await probe(at) };
+      case 'await-answer': return { status: await awaitAnswer(at, command.timeoutMs ?? 0) };
       case 'read-back': return await writer.readBack();
       case 'fill': await writer.fill(command.bytes ?? 0, randomBytes); return {};
       case 'witness': return { status: await witness.ask(command.request ?? { op: 'status' }) };

@@ -87,6 +87,11 @@ export class OutsideClient {
     const { status } = await this.#ask({ op: 'probe' });
     return status as WitnessStatus | null;
   }
+  /** The same for a verdict: it tries again, and waits for a slow answer. */
+  async awaitAnswer(timeoutMs = 15_000): Promise<WitnessStatus | null> {
+    const { status } = await this.#ask({ op: 'await-answer', timeoutMs });
+    return status as WitnessStatus | null;
+  }
   /** Fills Redis with data that does not compress. */
   async fill(bytes: number): Promise<void> { await this.#ask({ op: 'fill', bytes }); }
   /** Asks the witness in the guest. */

@@ -19,6 +19,7 @@ export const recoveryMsMax = 90_000;
 /** A sweep of a runner looks every 3 s; what nobody attends any more ends after 30 s. */
 const cleanMsMax = 45_000;
 const probeMsMax = 5_000;
+const answerMsMax = 15_000;
 
 /** What came after the fault; times in ms from its end. */
 export interface Recovery {
@@ -86,7 +87,7 @@ export async function recover(order: Order): Promise<Recovery> {
     ]),
   ]);
   // It answered once; what counts is that it still does.
-  const status = await pollUntil(probe, { timeoutMs: Math.min(leftMs(), 15_000) });
+  const status = await within(guest.outside.awaitAnswer(answerMsMax), answerMsMax);
   const { hosts } = cluster.lab.plan;
   let orphans: string[] = [];
   await pollUntil(async () => {

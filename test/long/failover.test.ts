@@ -87,7 +87,7 @@ describeInLab('failover of a VM on a shared volume', () => {
     await expectRefused(old, before.epoch);
     await stage.expectClean(old, guest.vm, 30_000);
     expect((await stage.entry(guest.vm)).epoch).toBe(entry.epoch);
-    expect((await client.probe())?.bootId, 'it was not started twice').toBe(boot.bootId);
+    expect((await client.awaitAnswer())?.bootId, 'it was not started twice').toBe(boot.bootId);
     await client.close();
     parts.push(await partsOf({ epoch: before.epoch, killedAtWallMs, answeredMs }));
     expect(answeredMs, 'from the kill to its answer, ms').toBeLessThanOrEqual(answersMsMax);

@@ -101,12 +101,12 @@ describeInLab('a site that is lost', () => {
     const entry = await sites.b.entry(vm);
     expect(siteEpochOf(entry.epoch)).toBe(2);
 
-    const { bootId } = (await watcher.probe())!;
+    const { bootId } = (await watcher.awaitAnswer())!;
     await comeBack();
     await until('site a lets go of it', async () =>
       ((await sites.a.entry(vm)).owner === null ? true : null), 60_000);
     await sites.a.expectClean(sites.a.lab.host(1), vm, 60_000);
-    expect((await watcher.probe())?.bootId, 'it was not started twice').toBe(bootId);
+    expect((await watcher.awaitAnswer())?.bootId, 'it was not started twice').toBe(bootId);
     expect(await sites.b.entry(vm)).toMatchObject({ epoch: entry.epoch, lastStarted: entry.epoch });
   }, 400_000);
 

@@ -285,7 +285,8 @@ export class SiteRun {
     const endedMs = where === null ? null : sinceMs();
     const recoveredMs = await answers;
     // It answered once; what counts is that it still does.
-    const status = await pollUntil(() => this.#probe(), { timeoutMs: Math.max(15_000, leftMs()) });
+    const answerMsMax = Math.max(15_000, leftMs());
+    const status = await within(this.#ground.guest.outside.awaitAnswer(answerMsMax), answerMsMax);
     return { where: await this.#ground.whereRuns() ?? where, endedMs, recoveredMs, status };
   }
 

@@ -89,12 +89,13 @@ async function show(site: EdgeSite, tell: Tell): Promise<Omit<EdgeResult, 'runni
     await pollUntil(async () => (await client.report()).ackedWrites > 20, { timeoutMs: 30_000 });
     const [offline, pendingCount] = await Promise.all(
       [surviveOffline(site, client, tell), commandAbsentHost(site, tell)]);
-    const bootId = (await client.probe())?.bootId;
+    const bootId = (await client.awaitAnswer())?.bootId;
     const mendedAtMs = Date.now();
     await site.mendLink();
     tell('the link is back');
     const { appliedCount, atMs } = await catchUp(site, epoch);
-    const restartsOnReconnect = Number(!bootId || (await client.probe())?.bootId !== bootId);
+    const restartsOnReconnect =
+      Number(!bootId || (await client.awaitAnswer())?.bootId !== bootId);
     const pendingApplied = Math.min(pendingCount, appliedCount);
     const isGood = offline.servedOfflineAfterPowerCut && offline.lostWrites === 0
       && pendingApplied === 2 && restartsOnReconnect === 0;
