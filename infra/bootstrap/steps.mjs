@@ -267,9 +267,16 @@ const releasedProgramsStep = {
   run: runScript('test/support/released-native.ts'),
 };
 
+const releasedModulesStep = {
+  name: 'npm packages of earlier releases', after: ['zstd binding'],
+  tests: [...releasedProgramsStep.tests, 'release-upgrade'],
+  run: runScript('test/support/released-modules.ts'),
+};
+
 const longTestSteps = (filters) => [
   ...mirrorSteps.filter(({ tests }) => selectsIsolatedTest(filters, tests)),
-  ...selectsLongTest(filters, releasedProgramsStep.tests) ? [releasedProgramsStep] : [],
+  ...[releasedProgramsStep, releasedModulesStep]
+    .filter(({ tests }) => selectsLongTest(filters, tests)),
   ...integrationTestSteps(filters),
   ...selectsLongTest(filters, ['training']) ? [trainingStep] : [],
 ];

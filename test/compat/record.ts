@@ -4,6 +4,7 @@
  */
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { releasedModules } from '../support/released-modules.ts';
 import { unpackRelease } from '../support/released-source.ts';
 import { describeClient } from './client.ts';
 import { describeCommands } from './commands.ts';
@@ -27,7 +28,7 @@ async function recordTour(root: string): Promise<object> {
 
 const commit = process.argv[2];
 if (commit === undefined) throw new Error('name the release: node test/compat/record.ts COMMIT');
-const root = unpackRelease(commit);
+const root = unpackRelease(commit, { modules: await releasedModules(commit) });
 try {
   const { version } = await import(join(root, 'lib/installation.ts'));
   const { routes, schemas } = await describeApi(root);

@@ -16,8 +16,7 @@ import { listLabs, readLabState } from '../../lab/state.ts';
 import { installationRoot, scriptPath, version } from '../../lib/installation.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { until } from '../support/move-stage.ts';
-import { releasedNative } from '../support/released-native.ts';
-import { unpackRelease } from '../support/released-source.ts';
+import { runnableRelease } from '../support/released-source.ts';
 
 const run = promisify(execFile);
 const purpose = `release-${process.pid}`;
@@ -72,7 +71,7 @@ describeInLab('a cluster of release 16ff700', () => {
   }
 
   beforeAll(async () => {
-    release = unpackRelease('16ff700', await releasedNative('16ff700'));
+    release = await runnableRelease('16ff700');
     const demo = await novacron(release, 'demo', '--memory', '256MiB', '--disk', '32MiB',
       '--working-set', '16MiB', '--dirty-rate', '1MB/s');
     firstMigration = demo.workflowId;

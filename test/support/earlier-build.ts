@@ -6,8 +6,7 @@ import { cp, mkdir, readFile, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { ProcessSpec } from '../../lab/processes.ts';
 import { installationRoot } from '../../lib/installation.ts';
-import { releasedNative } from './released-native.ts';
-import { unpackRelease } from './released-source.ts';
+import { runnableRelease } from './released-source.ts';
 
 const copied = ['contracts', 'placement', 'lib', 'client', 'activities', 'runners', 'workflows',
   'build/workflows.js', 'package.json'];
@@ -50,9 +49,8 @@ export async function installEarlierBuild(folder: string): Promise<string> {
   return folder;
 }
 
-/** Installs release 0.2.0 from git, with this build's npm packages. */
-export const installRelease = async (folder: string): Promise<string> =>
-  unpackRelease('deeae5f1', await releasedNative('deeae5f1'), folder);
+/** Installs release 0.2.0 from git. */
+export const installRelease = (root: string): Promise<string> => runnableRelease('deeae5f1', { root });
 
 /** The command of a process as the build in `folder` has it. Pure. */
 export const commandOf = (command: readonly string[], folder: string): readonly string[] =>

@@ -3,6 +3,7 @@ import { basename, dirname, join } from 'node:path';
 import { runCommand } from '../../lab/command.ts';
 import { buildMsMax, cachedFolder } from '../../lab/machines/cached-folder.ts';
 import { installationRoot } from '../../lib/installation.ts';
+import { releasedModules } from './released-modules.ts';
 import { releasedNative } from './released-native.ts';
 
 const commit = 'deeae5f1';
@@ -10,7 +11,7 @@ const commit = 'deeae5f1';
 const script = `
   mkdir -p "$0/source/build"
   git archive ${commit} | tar -x -C "$0/source"
-  ln -s "$PWD/node_modules" "$0/source"
+  ln -s "$2" "$0/source"
   cd "$0/source"
   sed -i "s/'-Zzstd'/'-Znone'/" infra/package/deb.ts
   node_modules/.bin/node web/build.mjs
@@ -21,8 +22,8 @@ const script = `
   rm -r "$0/source" "$0/tree"`;
 
 export async function releasedDeb(): Promise<string> {
-  const native = await releasedNative(commit);
+  const [native, modules] = [await releasedNative(commit), await releasedModules(commit)];
   return join(await cachedFolder('released', [script, basename(dirname(native))], async (folder) => {
-    await runCommand(['env', '-C', installationRoot, 'sh', '-ec', script, folder, native], { timeoutMs: buildMsMax });
+    await runCommand(['env', '-C', installationRoot, 'sh', '-ec', script, folder, native, modules], { timeoutMs: buildMsMax });
   }), 'novacron_0.2.0_amd64.deb');
 }

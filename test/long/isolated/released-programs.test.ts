@@ -11,9 +11,8 @@ import { guestAddress, raiseTourLab, runCli, type TourLab } from '../../compat/t
 import { releasedRunner } from '../../support/earlier-build.ts';
 import { attempt, succeed, tool } from '../../support/integration-tools.ts';
 import { describeInLab } from '../../support/lab-needs.ts';
-import { releasedNative } from '../../support/released-native.ts';
 import { buildReleasedSdk } from '../../support/released-sdks.ts';
-import { unpackRelease } from '../../support/released-source.ts';
+import { runnableRelease } from '../../support/released-source.ts';
 
 const commit = 'deeae5f1';
 const generator = 'openapi-python-client';
@@ -45,7 +44,7 @@ describeInLab('the programs of release 0.2.0', () => {
   });
 
   beforeAll(async () => {
-    release = unpackRelease(commit, await releasedNative(commit));
+    release = await runnableRelease(commit);
     stage = await raiseTourLab(installationRoot);
     const runner = stage.lab.started('host-h2');
     await runner.stop();
