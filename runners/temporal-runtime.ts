@@ -3,6 +3,9 @@ import { Runtime } from '@temporalio/worker';
 import type { Logger } from 'pino';
 import { freePort } from './free-port.ts';
 
+/** Open polls of a worker for each kind of task. The SDK's default changes between versions. */
+export const pollCount = 10;
+
 /**
  * Installs Temporal's runtime, once per process: it logs to `logger` and handles no signals.
  * Returns a reader for the SDK's metrics, which its core serves on a loopback port.

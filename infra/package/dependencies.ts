@@ -11,16 +11,16 @@ import { run } from './run.ts';
 const modules = realpathSync(join(installationRoot, 'node_modules'));
 
 /** Needed only to bundle workflows, to compile a binding, or on the Bare runtime. */
-const leftOut = /^(@swc\/core|(swc|source-map)-loader|prebuild-install|node-addon-api|bare-.*)$/;
+const leftOut = new RegExp('^(webpack|memfs|unionfs|@swc/core|(swc|source-map)-loader'
+  + '|prebuild-install|node-addon-api|bare-.*)$');
 const sdkScopes = '@(aws[^/]*|smithy|azure[^/]*|typespec|google-cloud)';
 
 /** Paths below node_modules that nothing loads. */
 const unused = new RegExp([
   '(\\.map|(?<!\\.d)\\.ts|/\\.npmignore|/\\.eslintrc[.\\w]*)$',
-  '^(rxjs/dist/(esm|esm5|bundles|types)|bintrees/(test|bench)|@jsonjoy\\.com/.*\\.d\\.ts)$',
+  '^(rxjs/dist/(esm|esm5|bundles|types)|bintrees/(test|bench))$',
   '^(@temporalio/[^/]+/src|pino/test)$',
   '^(@cedar-policy/cedar-wasm/(esm|web)|@opentelemetry/[^/]+/build/(esm|esnext))$',
-  '^webpack/(?!(LICENSE|package\\.json|lib(/index\\.js|/util(/memoize\\.js)?)?)$)',
   '^@temporalio/core-bridge/(sdk-core|bridge-macros|releases/(?!x86_64-unknown-linux-gnu))',
   `^(${sdkScopes}|google-gax)/.*(\\.d\\.[cm]?ts|/(README|CHANGELOG)\\.md)$`,
   `^${sdkScopes}/[^/]+/(dist-(es|types)|dist/(browser|react-native|workerd))$`,
@@ -53,8 +53,6 @@ function collect(name: string, from: string, found: Set<string>): void {
   const directory = findPackage(name, from);
   if (found.has(directory)) return;
   found.add(directory);
-  // Temporal's worker imports webpack's entry point, which loads the rest only to bundle.
-  if (name === 'webpack') return;
   const manifest = JSON.parse(readFileSync(join(directory, 'package.json'), 'utf8')) as {
     dependencies?: object; peerDependencies?: object; peerDependenciesMeta?: object;
   };

@@ -1,7 +1,7 @@
 /** Prepares a Temporal namespace for NovaCron: search attributes and schedules. */
 import { ScheduleAlreadyRunning, ScheduleOverlapPolicy } from '@temporalio/client';
 import type { Client } from '@temporalio/client';
-import { msToTs, optionalTsToMs } from '@temporalio/common/lib/time.js';
+import { msToTs, optionalTsToMs } from '@temporalio/common/time';
 import { grpcErrorOf, grpcStatus } from '../../client/failure-of-error.ts';
 import { controlTaskQueue } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';

@@ -11,7 +11,7 @@ import { cloudTaskQueue } from '../../contracts/cloud/move.ts';
 import { timing } from '../../contracts/limits.ts';
 import { openRepository } from '../../lib/repository/registry.ts';
 import { createLogger } from '../telemetry.ts';
-import { installTemporalRuntime } from '../temporal-runtime.ts';
+import { installTemporalRuntime, pollCount } from '../temporal-runtime.ts';
 import { WorkerConnection } from '../worker-connection.ts';
 import { Accounts } from './accounts.ts';
 import { createCloudActivities } from './activities.ts';
@@ -34,6 +34,7 @@ async function run(): Promise<void> {
         openRepository({ ledger: await backend.ledger(), payloadKeysPath }, name),
     }),
     dataConverter: workerDataConverter(payloadKeysPath), identity: `cloud@${hostname()}`,
+    maxConcurrentActivityTaskPolls: pollCount,
     // Running steps are cancelled at once, and the next worker resumes them.
     shutdownGraceTime: 0, maxHeartbeatThrottleInterval: timing.heartbeatEveryMs,
   });

@@ -25,7 +25,7 @@ import { connectLedger } from '../../client/ledger/client.ts';
 import { registerControlMetrics } from '../metrics/control-metrics.ts';
 import { openTracing } from '../metrics/tracing.ts';
 import { createLogger, createMetrics, serveTelemetry } from '../telemetry.ts';
-import { installTemporalRuntime } from '../temporal-runtime.ts';
+import { installTemporalRuntime, pollCount } from '../temporal-runtime.ts';
 import { WorkerConnection } from '../worker-connection.ts';
 import { serveCodec } from './codec-server.ts';
 import { controlDeployment, controlWorkerOptions, ownSiteOf } from './composition.ts';
@@ -58,6 +58,10 @@ const watchCluster = (ledger: Ledger & LedgerKeeping, client: Client) => [
   watchForIncidents({ cluster: { ...config, ledger }, client, log: logger }),
 ];
 
+function requireRunning(worker: Worker): void {
+  if (worker.getState() !== 'RUNNING') throw new Error(worker.getState());
+}
+
 async function run(config: ControlConfig, logger: Logger): Promise<void> {
   const stop = new AbortController();
   const sdkMetrics = await installTemporalRuntime(logger);
@@ -83,6 +87,7 @@ async function run(config: ControlConfig, logger: Logger): Promise<void> {
     })),
     connection: connection.current, namespace: config.temporal.namespace,
     identity: `control@${buildId}`, shutdownGraceTime: drainMs,
+    maxConcurrentWorkflowTaskPolls: pollCount, maxConcurrentActivityTaskPolls: pollCount,
     interceptors: (await openTracing('novacron-control'))?.worker ?? {},
     workerDeploymentOptions:
       { version, useWorkerVersioning: true, defaultVersioningBehavior: 'PINNED' },
@@ -92,9 +97,7 @@ async function run(config: ControlConfig, logger: Logger): Promise<void> {
   const telemetry = config.metrics === null ? null : await serveTelemetry({
     ...config.metrics, registry, logger, extraMetrics: sdkMetrics,
     checks: {
-      worker: () => {
-        if (worker.getState() !== 'RUNNING') throw new Error(worker.getState());
-      },
+      worker: () => requireRunning(worker),
       ledger: async () => { await ledger.listHosts(); },
       searchAttributes,
       temporal: async () => {

@@ -14,6 +14,8 @@ const workflowsPath = join(root, 'workflows/index.ts');
 export const bundlePath = join(root, 'build/workflows.js');
 const sourcePatterns = [
   'workflows/**/*.ts', 'contracts/**/*.ts', 'placement/**/*.ts', 'lib/codec/failure-converter.ts',
+  // A worker refuses a script from another version of the SDK.
+  'package-lock.json',
 ];
 
 async function isFresh(): Promise<boolean> {

@@ -1,6 +1,7 @@
 /**
  * Records drills and recoveries of several VMs in a cloud, as release 0.2.0 ran them:
  * `NOVACRON_BUNDLE=ITS/build/workflows.js node test/replay/record-parallel.ts [NAME…]`.
+ * Build that bundle on this checkout's packages: a worker refuses one of another SDK version.
  * When one workflow task gets several results, the order of its commands depends on how many
  * promises each result passes through. So the VMs run a step apart, and their results come together.
  */

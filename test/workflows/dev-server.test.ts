@@ -85,6 +85,19 @@ describe.skipIf(bench.env === null)('on a development server', () => {
     expect(await handle.result()).toMatchObject({ kind: 'completed' });
   });
 
+  it('completes although a progress poll times out after the copy has ended', async () => {
+    const [polled, timedOut] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    centre.faults.set('copyMemoryAndSwitchOver', () => polled.promise);
+    centre.faults.set('peekSession', () => { polled.resolve(); return timedOut.promise; });
+    centre.faults.set('verifyTarget', () => timedOut.promise);
+    const { handle, migration } = await startMigration(env.client, input('r1'));
+    const history = async () => (await env.client.workflow.getHandle(migration).fetchHistory()).events!;
+    await expect.poll(async () => (await history()).some((event) => event.activityTaskTimedOutEventAttributes),
+      { timeout: takenMsMax, interval: 500 }).toBe(true);
+    timedOut.resolve();
+    expect(await handle.result()).toMatchObject({ kind: 'completed' });
+  });
+
   // The fresh read is dated ahead, so that a slow workflow task does not age it.
   it.each([[-1_500, false], [60_000, true]])('with a source that read the ledger %i ms ago, asks it again: %s', async (ageMs, asks) => {
     centre.confirmationAgeMs = ageMs;

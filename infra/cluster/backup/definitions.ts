@@ -5,7 +5,7 @@
 import { randomUUID } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import type { Client } from '@temporalio/client';
-import { decodeArrayFromPayloads } from '@temporalio/common/lib/internal-non-workflow/index.js';
+import { decodeArrayFromPayloads } from '@temporalio/common/internal/internal-non-workflow';
 import proto from '@temporalio/proto';
 import { z } from 'zod';
 import { grpcErrorOf, grpcStatus } from '../../../client/failure-of-error.ts';

@@ -4,7 +4,7 @@ import { mkdir, rename, writeFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import type { Client } from '@temporalio/client';
-import { msToTs, optionalTsToMs } from '@temporalio/common/lib/time.js';
+import { msToTs, optionalTsToMs } from '@temporalio/common/time';
 import type proto from '@temporalio/proto';
 import { grpcErrorOf, grpcStatus } from '../../../client/failure-of-error.ts';
 import { repairNamesType } from '../../../contracts/dns/activities.ts';
@@ -36,8 +36,8 @@ export async function openWorkflows(client: Client, beforeMs = Infinity): Promis
 }
 
 /**
- * The SDK's `historyToJSON` fails when npm gives its packages separate copies of protobufjs. The
- * command's bundle holds one more, so both parts are loaded from the files.
+ * The SDK's `historyToJSON` fails with separate copies of protobufjs. The command's bundle holds
+ * its own, so both parts are loaded from the files.
  */
 export function historyText(history: object): string {
   const besideTypes = createRequire(import.meta.resolve('@temporalio/proto'));

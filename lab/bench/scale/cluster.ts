@@ -12,7 +12,7 @@ import { hostTaskQueue, type HostName } from '../../../contracts/identity.ts';
 import { timing } from '../../../contracts/limits.ts';
 import { defaultRetention } from '../../../contracts/recovery/repository.ts';
 import { scriptPath } from '../../../lib/installation.ts';
-import { installTemporalRuntime } from '../../../runners/temporal-runtime.ts';
+import { installTemporalRuntime, pollCount } from '../../../runners/temporal-runtime.ts';
 import { startControlPlane, type ControlPlane } from './control-plane.ts';
 import { sampleHost, sampleProtection, sampleRepository, sampleSpec, sampleVm } from './samples.ts';
 import { accepted, SimulatedHost } from './simulated-host.ts';
@@ -60,7 +60,8 @@ export class ScaleCluster {
     const worker = await Worker.create({
       connection, namespace: target.namespace, taskQueue: hostTaskQueue(name),
       activities: createHostActivities(host.steps(this.hosts), (vm) => host.ledger.readVm(vm)),
-      dataConverter: workerDataConverter(plane.payloadKeysPath), maxConcurrentActivityTaskPolls: 2,
+      dataConverter: workerDataConverter(plane.payloadKeysPath),
+      maxConcurrentActivityTaskPolls: pollCount,
     });
     const [polling, power] = [worker.run(), new AbortController()];
     void this.#beatUntil(host, phase, power.signal);

@@ -14,7 +14,7 @@ import { EdgeProfile } from '../../edge/edge-profile.ts';
 import { registerGuestMetrics } from '../../metrics/guest-metrics.ts';
 import { openTracing } from '../../metrics/tracing.ts';
 import { checkHealth, serveTelemetry } from '../../telemetry.ts';
-import { installTemporalRuntime } from '../../temporal-runtime.ts';
+import { installTemporalRuntime, pollCount } from '../../temporal-runtime.ts';
 import { WorkerConnection } from '../../worker-connection.ts';
 import { registerBackupMetrics } from '../backup-copies.ts';
 import { withLossChecks } from '../connectivity/loss-checks.ts';
@@ -109,8 +109,7 @@ export async function openWorker(
     shutdownGraceTime: drainMs,
     // Else the SDK holds heartbeats back for 0.8 of their timeout: one late one would be a failure.
     maxHeartbeatThrottleInterval: timing.heartbeatEveryMs,
-    // Each idle poll costs traffic.
-    ...(config.edge ? { maxConcurrentActivityTaskPolls: 1 } : {}),
+    maxConcurrentActivityTaskPolls: pollCount,
   });
   connection.follow(worker);
   return { connection, worker };

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Client } from '@temporalio/client';
-import { msToTs, optionalTsToMs } from '@temporalio/common/lib/time.js';
+import { msToTs, optionalTsToMs } from '@temporalio/common/time';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { connectTemporal } from '../../../client/temporal/connection.ts';
 import { missingSearchAttributes } from '../../../client/temporal/search-attributes.ts';

@@ -481,7 +481,10 @@ export class FakeDatacentre {
         if (command.kind === 'set-bandwidth') session.bandwidth = command.bandwidthBytesPerSecond;
         return command.kind;
       },
-      peekSession: async (step) => progressOf(step),
+      peekSession: async (step) => {
+        await this.faults.get('peekSession')?.(step, host);
+        return progressOf(step);
+      },
       awaitEnding: (step, { signal }) => untilNear(() => progressOf(step), step.leftMs, signal),
       verifyTarget: async (step, { reportProgress }) => {
         reportProgress?.(() => this.check);

@@ -5,7 +5,7 @@ import { globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Client } from '@temporalio/client';
-import { msToTs, tsToMs } from '@temporalio/common/lib/time.js';
+import { msToTs, tsToMs } from '@temporalio/common/time';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { connectTemporal } from '../../../../client/temporal/connection.ts';
 import { TemporalSchedules, type NewSchedule } from '../../../../client/temporal/schedules.ts';
