@@ -22,9 +22,9 @@ it('waits for a slow guest that a probe misses', async () => {
   expect(await Promise.all([probe(slow), awaitAnswer(slow, 15_000)])).toEqual([null, status]);
 });
 
-it('connects again after a reset', async () => {
-  let count = 0;
-  const booting = await witness((socket) => ((count += 1) < 3 ? socket.destroy() : answer(socket)));
+it('connects again after a reset, and beside a connection that stays silent', async () => {
+  const replies = [(socket: Socket) => socket.destroy(), () => undefined];
+  const booting = await witness((socket) => (replies.shift() ?? answer)(socket));
   expect(await awaitAnswer(booting, 15_000)).toEqual(status);
 });
 

@@ -1,4 +1,5 @@
 /** Asks the witness over new connections, which reach whichever copy is effective. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { pollUntil } from '../../lib/poll.ts';
 import { WitnessLine } from './witness-line.ts';
 import type { WitnessStatus } from './witness-line.ts';
@@ -24,6 +25,12 @@ export async function probe(witness: Witness, msMax = probeMsMax): Promise<Witne
   }
 }
 
-/** Also accepts a slow answer: a guest that lacks CPU time can miss every short probe. */
-export const awaitAnswer = (witness: Witness, timeoutMs: number): Promise<WitnessStatus | null> =>
-  pollUntil(() => probe(witness, timeoutMs), { timeoutMs });
+/** Keeps probing and gives up no connection: a guest that lacks CPU time answers them all late. */
+export function awaitAnswer(witness: Witness, timeoutMs: number): Promise<WitnessStatus | null> {
+  let answer: WitnessStatus | null = null;
+  return pollUntil(async () => {
+    const asking = probe(witness, timeoutMs).then((status) => { answer ??= status; });
+    await Promise.race([asking, sleep(probeMsMax)]);
+    return answer;
+  }, { timeoutMs });
+}
