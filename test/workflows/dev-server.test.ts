@@ -64,7 +64,7 @@ describe.skipIf(bench.env === null)('on a development server', () => {
   };
 
   it('takes pause, resume and limits, each in less than a second, and shows them', async () => {
-    centre.copyMs = 1_500;
+    centre.copyMs = 60_000;
     const { handle, migration } = await copying('r1');
     const session = [...centre.sessions.values()][0]!;
     await commandMigration(env.client, migration, { kind: 'pause' });
@@ -82,6 +82,8 @@ describe.skipIf(bench.env === null)('on a development server', () => {
     expect(view.status).toMatchObject({ phase: 'copy-memory', source: hostA, target: hostB });
     expect(view.status.percent).toBeGreaterThan(3);
     await commandMigration(env.client, migration, { kind: 'resume' });
+    expect(session.paused).toBe(false);
+    centre.endCopies();
     expect(await handle.result()).toMatchObject({ kind: 'completed' });
   });
 
@@ -232,7 +234,7 @@ describe.skipIf(bench.env === null)('on a development server', () => {
   });
 
   it('refuses commands that make no sense, before they reach the history', async () => {
-    centre.copyMs = 3_000;
+    centre.copyMs = 60_000;
     const { handle, migration } = await copying('r1', { postCopy: 'never' });
     const give = (command: Parameters<typeof commandMigration>[2]) =>
       commandMigration(env.client, migration, command);
@@ -245,6 +247,7 @@ describe.skipIf(bench.env === null)('on a development server', () => {
     const after = (await handle.fetchHistory()).events ?? [];
     expect(after.slice(before).filter(({ workflowExecutionUpdateAcceptedEventAttributes: a }) => a))
       .toEqual([]);
+    centre.endCopies();
     await handle.result();
     await expect(give({ kind: 'pause' })).rejects.toBeInstanceOf(Error);
   });

@@ -82,7 +82,7 @@ describe.skipIf(bench.env === null)('evacuateHost on a development server', () =
 
   it('reports the commands that a migration refuses, and its warnings', async () => {
     const [good, bad] = await vms(2);
-    centre.copyMs = 2_000;
+    centre.copyMs = 60_000;
     centre.faults.set('commandSession', ({ vm }) => {
       if (vm === bad) throw new CodedError('vmm/protocol', 'no reply');
     });
@@ -97,6 +97,9 @@ describe.skipIf(bench.env === null)('evacuateHost on a development server', () =
     centre.faults.delete('commandSession');
     expect((await commandEvacuation(env.client, hostA, command)).refused).toEqual([]);
     expect([...centre.sessions.values()].map(({ bandwidth }) => bandwidth)).toEqual([3e6, 3e6]);
+    centre.endCopies();
+    // The session that is not released stays, and `awaitEnding` would wait for its estimate to fall.
+    for (const session of centre.sessions.values()) session.progress = { ...session.progress, etaMs: 0 };
     expect(await handle.result()).toMatchObject({
       kind: 'completed', warnings: [{ vm: good, failure: { code: 'host/files' } }] });
   });

@@ -54,9 +54,6 @@ describe.skipIf(bench.env === null)('evacuateHost', () => {
   const begunOrder = (): string[] => centre.switched;
   const moving = (count: number): Promise<void> =>
     expect.poll(() => centre.sessions.size, { timeout: 10_000 }).toBe(count);
-  const endCopies = () => {
-    for (const copying of [centre, ...centre.sessions.values()]) copying.copyMs = 50;
-  };
   const expectEmpty = async (all: readonly VmName[]): Promise<void> => {
     for (const vm of all) {
       expect(centre.whereRuns(vm), vm).toHaveLength(1);
@@ -192,7 +189,7 @@ describe.skipIf(bench.env === null)('evacuateHost', () => {
     await commandMigration(env.client, migrationId(kept!, requestId('r.1')),
       { kind: 'cancel', by: 'ada' });
     await moving(1);
-    endCopies();
+    centre.endCopies();
     expect(await handle.result()).toMatchObject({ kind: 'partial', movedCount: 0,
       skipped: [{ vm: kept, failure: { code: 'migration/cancelled', detail: 'by ada' } }] });
     expect((await evacuationStatus(env.client, hostA)).rows)
@@ -207,7 +204,7 @@ describe.skipIf(bench.env === null)('evacuateHost', () => {
     expect((await startEvacuation(env.client, input())).joined).toBe(true);
     expect(await failureCodeOf(startEvacuation(env.client, input({}, 'other'))))
       .toBe('evacuation/open');
-    endCopies();
+    centre.endCopies();
     expect(await first.handle.result()).toMatchObject({ kind: 'completed' });
     expect(await failureCodeOf(commandEvacuation(env.client, hostB, { kind: 'pause' })))
       .toBe('evacuation/unknown');
@@ -220,7 +217,7 @@ describe.skipIf(bench.env === null)('evacuateHost', () => {
     await moving(2);
     await first.handle.terminate('the test');
     const again = await startEvacuation(env.client, input({ concurrency: 2 }));
-    endCopies();
+    centre.endCopies();
     expect(await again.handle.result()).toMatchObject({ kind: 'completed' });
     await expectEmpty(all);
     expect(centre.switched.toSorted(), 'no VM went over twice').toEqual(all.toSorted());

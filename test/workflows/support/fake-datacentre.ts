@@ -274,6 +274,11 @@ export class FakeDatacentre {
     return id;
   }
 
+  /** Lets long copies finish, once a test has done what needs them running. */
+  endCopies(): void {
+    for (const copying of [this, ...this.sessions.values()]) copying.copyMs = 50;
+  }
+
   /** Ends every session as if its runner had died. */
   loseSessions(): void {
     for (const session of this.sessions.values()) {
