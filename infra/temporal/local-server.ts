@@ -34,11 +34,15 @@ const isRunning = (server: ChildProcess): boolean =>
 
 /** Prepares the namespace as soon as the server responds. Returns early if the server exits. */
 async function prepare({ port, namespace }: EmbeddedConfig, server: ChildProcess): Promise<void> {
+  const deadline = performance.now() + startMsMax;
   const retry = (step: (client: Client) => Promise<void>) => retryOnError(async () => {
     const client =
       await connectTemporal({ address: `${loopback}:${port}`, namespace, tls: null }, null);
     await step(client).finally(() => client.connection.close());
-  }, { timeoutMs: startMsMax, intervalMs: retryEveryMs, isTransient: () => isRunning(server) });
+  }, {
+    timeoutMs: deadline - performance.now(), intervalMs: retryEveryMs,
+    isTransient: () => isRunning(server),
+  });
   try {
     await retry(prepareEmbeddedNamespace);
     // Temporal refuses new attributes until it has refreshed its cache.

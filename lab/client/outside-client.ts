@@ -87,10 +87,10 @@ export class OutsideClient {
     const { status } = await this.#ask({ op: 'probe' });
     return status as WitnessStatus | null;
   }
-  /** The same for a verdict: it tries again, and waits for a slow answer. */
-  async awaitAnswer(timeoutMs = 15_000): Promise<WitnessStatus | null> {
-    const { status } = await this.#ask({ op: 'await-answer', timeoutMs });
-    return status as WitnessStatus | null;
+  /** The same for a verdict: it accepts a slow answer. Null also if this client has ended. */
+  awaitAnswer(timeoutMs = 15_000): Promise<WitnessStatus | null> {
+    return this.#ask({ op: 'await-answer', timeoutMs }, timeoutMs)
+      .then(({ status }) => status as WitnessStatus | null, () => null);
   }
   /** Fills Redis with data that does not compress. */
   async fill(bytes: number): Promise<void> { await this.#ask({ op: 'fill', bytes }); }

@@ -104,7 +104,7 @@ export async function lookAt(
     const read = await pollUntil(() => within(outside.readBackAfterBoot(), readMsMax),
       { timeoutMs: readMsMax });
     // It has stamped its disk meanwhile, which the copy before it may have had as well.
-    const last = await within(outside.awaitAnswer(readMsMax), readMsMax);
+    const last = await outside.awaitAnswer(readMsMax);
     return {
       selfCheckFailures: last?.selfCheckFailures ?? Number.NaN, counterWentBack: false,
       lostWrites: read?.lostWrites ?? Number.NaN,

@@ -19,7 +19,8 @@ export const recoveryMsMax = 90_000;
 /** A sweep of a runner looks every 3 s; what nobody attends any more ends after 30 s. */
 const cleanMsMax = 45_000;
 const probeMsMax = 5_000;
-const answerMsMax = 15_000;
+/** Even a migration that has used up its time leaves the guest one probe's. */
+const [answerMsMin, answerMsMax] = [1_000, 15_000];
 
 /** What came after the fault; times in ms from its end. */
 export interface Recovery {
@@ -87,7 +88,8 @@ export async function recover(order: Order): Promise<Recovery> {
     ]),
   ]);
   // It answered once; what counts is that it still does.
-  const status = await within(guest.outside.awaitAnswer(answerMsMax), answerMsMax);
+  const status = await guest.outside.awaitAnswer(
+    Math.min(Math.max(leftMs(), answerMsMin), answerMsMax));
   const { hosts } = cluster.lab.plan;
   let orphans: string[] = [];
   await pollUntil(async () => {

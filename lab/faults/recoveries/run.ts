@@ -178,7 +178,7 @@ export class RecoveryRun {
     };
     const results = await Promise.all(Object.values(waits));
     const unfinished = Object.keys(waits).filter((_, index) => results[index] === null);
-    const status = await within(outside.awaitAnswer(60_000), 60_000);
+    const status = await outside.awaitAnswer(60_000);
     if (status === null || hasVmm(from) === hasVmm(to)) {
       return { servedBy: null, lostAtMs: null, unfinished };
     }

@@ -285,8 +285,7 @@ export class SiteRun {
     const endedMs = where === null ? null : sinceMs();
     const recoveredMs = await answers;
     // It answered once; what counts is that it still does.
-    const answerMsMax = Math.max(15_000, leftMs());
-    const status = await within(this.#ground.guest.outside.awaitAnswer(answerMsMax), answerMsMax);
+    const status = await this.#ground.guest.outside.awaitAnswer(Math.max(15_000, leftMs()));
     return { where: await this.#ground.whereRuns() ?? where, endedMs, recoveredMs, status };
   }
 
