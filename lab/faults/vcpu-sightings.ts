@@ -4,8 +4,8 @@ import type { Sighting } from './verdict.ts';
 
 /** vCPUs that use less of a look do what the VMM asks of them while they stand, ns. */
 const runningNsMin = 2_000_000;
-/** Making the thread of a vCPU that never runs takes 1.3 ms on a quiet machine, ns. */
-const madeNsMax = 5_000_000;
+/** Left out for each vCPU: its thread's start takes about 1.3 ms, even if it never runs, ns. */
+export const threadStartNs = 3_000_000;
 
 /** PF_EXITING of the kernel: the thread is on its way out and runs nothing of its program again. */
 const exitingFlag = 0x4;
@@ -19,8 +19,8 @@ export const isVcpu = (pid: number, thread: string): boolean =>
   /^CPU \d+\//.test(readFileSync(`/proc/${pid}/task/${thread}/comm`, 'utf8'));
 
 /**
- * CPU time of the vCPU threads of a process so far, ns; null when it is gone, or going: one that is
- * killed gives back its memory in the time of its last thread, which may be a vCPU.
+ * CPU time of a process's vCPU threads after their start, ns. Null if it has ended or is ending: a
+ * killed process frees its memory in its last thread, which may be a vCPU's.
  */
 export function vcpuNs(pid: number): number | null {
   try {
@@ -29,16 +29,12 @@ export function vcpuNs(pid: number): number | null {
         readFileSync(`/proc/${pid}/task/${thread}/${file}`, 'utf8');
       if (sum === null || !isVcpu(pid, thread)) return sum;
       const [used] = of('schedstat').split(' ');
-      return isExiting(of('stat')) ? null : sum + Number(used);
+      return isExiting(of('stat')) ? null : sum + Math.max(0, Number(used) - threadStartNs);
     }, 0);
   } catch {
     return null;
   }
 }
-
-/** Whether vCPUs ran between two looks at their CPU time, ns. Pure. */
-export const hasRun = (before: number, now: number): boolean =>
-  now > madeNsMax && now - before >= runningNsMin;
 
 export class VcpuSightings {
   readonly sightings: Sighting[] = [];
@@ -55,7 +51,7 @@ export class VcpuSightings {
     const [before, atMs, ns] = [this.#used.get(who), performance.now(), this.#read(pid)];
     if (ns === null) return false;
     this.#used.set(who, { ns, atMs });
-    if (before !== undefined && hasRun(before.ns, ns)) {
+    if (before !== undefined && ns - before.ns >= runningNsMin) {
       this.sightings.push({ who, after: before.atMs, by: performance.now() });
     }
     return true;

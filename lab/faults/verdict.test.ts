@@ -5,7 +5,7 @@ import { contradictionOf } from './recovery.ts';
 import { cutRules } from './inject/power.ts';
 import { begunAgain, judge, seenAtOnce } from './verdict.ts';
 import type { Evidence, Sighting } from './verdict.ts';
-import { hasRun, isExiting } from './vcpu-sightings.ts';
+import { isExiting, VcpuSightings } from './vcpu-sightings.ts';
 import { portOfLine } from './watch.ts';
 
 const seen = (text: string): Sighting[] =>
@@ -50,11 +50,13 @@ describe('isExiting', () => {
   });
 });
 
-it('a vCPU whose thread was only made has not run, one that goes on for a moment has', () => {
-  expect(hasRun(100_000, 2_600_000)).toBe(false);
-  expect(hasRun(2_600_000, 22_000_000)).toBe(true);
-  expect(hasRun(900_000_000, 900_100_000)).toBe(false);
-  expect(hasRun(900_000_000, 902_500_000)).toBe(true);
+it.each([
+  [0, 1_900_000, 0], [0, 19_000_000, 1], [900_000_000, 900_100_000, 0], [900_000_000, 902_500_000, 1],
+])('counts vCPU time that goes from %d to %d ns as %d sighting(s)', (before, after, count) => {
+  const samples = [before, after];
+  const observer = new VcpuSightings(() => samples.shift()!);
+  while (samples.length > 0) observer.look('a', 1);
+  expect(observer.sightings).toHaveLength(count);
 });
 
 describe('portOfLine', () => {

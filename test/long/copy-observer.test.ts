@@ -1,6 +1,7 @@
 /**
  * The observer that counts running copies by their vCPUs' CPU time, against real QEMUs whose state
- * is known. Its mutant also counts a dying QEMU, which frees its memory in whichever thread is last.
+ * is known. One mutant also counts a dying QEMU, which frees its memory in whichever thread is last,
+ * and the other the start of the vCPUs' threads.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -11,7 +12,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, expect, it, onTestFinished } from 'vitest';
 import { runCommand } from '../../lab/command.ts';
 import { seenAtOnce } from '../../lab/faults/verdict.ts';
-import { VcpuSightings, vcpuNs } from '../../lab/faults/vcpu-sightings.ts';
+import { threadStartNs, VcpuSightings, vcpuNs } from '../../lab/faults/vcpu-sightings.ts';
 import { scriptPath } from '../../lib/installation.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 
@@ -21,35 +22,55 @@ const firmware = join(folder, 'loop.bin');
 writeFileSync(firmware, Buffer.alloc(1 << 16, Buffer.from([0xeb, 0xfe])));
 afterAll(() => rmSync(folder, { recursive: true }));
 
-function withDyingThreads(pid: number): number | null {
+function withDyingThreads(pid: number, startNs = threadStartNs): number | null {
   const read = (thread: string, file: string) => readFileSync(`/proc/${pid}/task/${thread}/${file}`, 'utf8');
   try {
     return readdirSync(`/proc/${pid}/task`).filter((thread) => read(thread, 'comm').startsWith('CPU '))
-      .reduce((sum, thread) => sum + parseInt(read(thread, 'schedstat')), 0);
+      .reduce((sum, thread) => sum + Math.max(0, parseInt(read(thread, 'schedstat')) - startNs), 0);
   } catch {
     return null;
   }
 }
 
+/** Returns a function that starts a paused QEMU, which the observers then watch. */
+function watchedBy(...observers: VcpuSightings[]) {
+  const pids = new Set<number>();
+  const look = () => { for (const pid of pids) for (const one of observers) one.look(String(pid), pid); };
+  const timer = setInterval(look, 50);
+  onTestFinished(() => clearInterval(timer));
+  return async (size: string, vcpuCount = 2) => {
+    const child = spawn('qemu-system-x86_64', ['-name', 'copy,debug-threads=on', '-nodefaults', '-display', 'none', '-S', '-smp', `${vcpuCount}`,
+      '-accel', 'tcg,thread=multi', '-bios', firmware, '-monitor', 'stdio', '-machine', 'pc,memory-backend=ram',
+      '-m', size, '-object', `memory-backend-memfd,id=ram,size=${size},prealloc=on`]);
+    onTestFinished(() => void child.kill('SIGKILL'));
+    pids.add(child.pid!);
+    look();
+    let said = '';
+    child.stdout.on('data', (text) => { said += text; });
+    child.stdin.write('info status\n');
+    await expect.poll(() => said, { timeout: 120_000 }).toContain('paused');
+    return child;
+  };
+}
+
 describeInLab('the observer of running copies', () => {
+  it('sees a second QEMU only once it runs, and its mutant also as it starts', async () => {
+    const [real, mutant] = [new VcpuSightings(vcpuNs), new VcpuSightings((pid) => withDyingThreads(pid, 0))];
+    const paused = watchedBy(real, mutant);
+    (await paused('16M')).stdin.write('cont\n');
+    await expect.poll(() => seenAtOnce(real.sightings), { timeout: 60_000 }).toBe(1);
+    const second = await paused('16M', 16);
+    await expect.poll(() => seenAtOnce(mutant.sightings), { timeout: 60_000 }).toBe(2);
+    await sleep(200);
+    expect(seenAtOnce(real.sightings)).toBe(1);
+
+    second.stdin.write('cont\n');
+    await expect.poll(() => seenAtOnce(real.sightings), { timeout: 60_000 }).toBe(2);
+  });
+
   it('sees a second QEMU only while it runs, and its mutant also as it dies', async () => {
     const [real, mutant] = [new VcpuSightings(vcpuNs), new VcpuSightings(withDyingThreads)];
-    const pids = new Set<number>();
-    const timer = setInterval(() => { for (const pid of pids) for (const one of [real, mutant]) one.look(String(pid), pid); }, 50);
-    onTestFinished(() => clearInterval(timer));
-    async function paused(size: string) {
-      const child = spawn('qemu-system-x86_64', ['-name', 'copy,debug-threads=on', '-nodefaults', '-display', 'none', '-S', '-smp', '2',
-        '-accel', 'tcg,thread=multi', '-bios', firmware, '-monitor', 'stdio', '-machine', 'pc,memory-backend=ram',
-        '-m', size, '-object', `memory-backend-memfd,id=ram,size=${size},prealloc=on`]);
-      onTestFinished(() => void child.kill('SIGKILL'));
-      pids.add(child.pid!);
-      let said = '';
-      child.stdout.on('data', (text) => { said += text; });
-      child.stdin.write('info status\n');
-      await expect.poll(() => said, { timeout: 120_000 }).toContain('paused');
-      return child;
-    }
-
+    const paused = watchedBy(real, mutant);
     (await paused('16M')).stdin.write('cont\n');
     let kills = 0;
     for (; kills < 10 || (seenAtOnce(mutant.sightings) < 2 && kills < 300); kills += 1) {
