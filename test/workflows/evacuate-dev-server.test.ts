@@ -98,8 +98,6 @@ describe.skipIf(bench.env === null)('evacuateHost on a development server', () =
     expect((await commandEvacuation(env.client, hostA, command)).refused).toEqual([]);
     expect([...centre.sessions.values()].map(({ bandwidth }) => bandwidth)).toEqual([3e6, 3e6]);
     centre.endCopies();
-    // The session that is not released stays, and `awaitEnding` would wait for its estimate to fall.
-    for (const session of centre.sessions.values()) session.progress = { ...session.progress, etaMs: 0 };
     expect(await handle.result()).toMatchObject({
       kind: 'completed', warnings: [{ vm: good, failure: { code: 'host/files' } }] });
   });

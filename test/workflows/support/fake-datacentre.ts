@@ -336,6 +336,8 @@ export class FakeDatacentre {
         passedMs / session.copyMs, 'memory', session.copyMs - passedMs);
       await sleep(10);
     }
+    // A copy that `endCopies` has cut short still has its long estimate.
+    session.progress = this.#progress(1, 'memory');
     try {
       return await this.#switchOver(session);
     } catch (error) {
