@@ -18,7 +18,7 @@ import { readConfigFile, readInputText } from '../lib/input-file.ts';
 import { cacheDirectory, installationRoot, isCheckout } from '../lib/installation.ts';
 import { describeCertificate } from '../lib/pki/certificates.ts';
 import { openRevocationList } from '../lib/pki/revocation.ts';
-import { temporalTarget } from './temporal/connection.ts';
+import { temporalTarget } from './temporal/target.ts';
 
 export const operatorConfig = z.strictObject({
   /** Version of the file format. */

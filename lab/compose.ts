@@ -15,8 +15,9 @@ import type { TlsMaterial } from '../lib/pki/certificates.ts';
 import { connectLedger } from '../client/ledger/client.ts';
 import { openRevocationList } from '../lib/pki/revocation.ts';
 import type { RevocationList } from '../lib/pki/revocation.ts';
-import { connectTemporal, temporalTarget } from '../client/temporal/connection.ts';
-import type { TemporalTarget } from '../client/temporal/connection.ts';
+import { connectTemporal } from '../client/temporal/connection.ts';
+import { temporalTarget } from '../client/temporal/target.ts';
+import type { TemporalTarget } from '../client/temporal/target.ts';
 import {
   controlSettings, hostSettings, temporalSettings,
 } from '../infra/cluster/process-configs.ts';

@@ -16,7 +16,7 @@ import { limits, timing } from '../contracts/limits.ts';
 import { rdmaChoices } from '../contracts/migration/rdma.ts';
 import { hookNameField, hookTimeoutMsMax } from '../contracts/recovery/plan-hooks.ts';
 import { switchNames } from '../contracts/rollout/flags.ts';
-import { temporalTarget } from '../client/temporal/connection.ts';
+import { temporalTarget } from '../client/temporal/target.ts';
 import { configOrExit } from '../lib/config-exit.ts';
 import { readConfigFile } from '../lib/input-file.ts';
 import { nativeProgram } from '../lib/installation.ts';

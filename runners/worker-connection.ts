@@ -4,7 +4,7 @@ import { NativeConnection } from '@temporalio/worker';
 import type { NativeConnectionOptions, Worker } from '@temporalio/worker';
 import type { Logger } from 'pino';
 import { frontsOf, temporalConnectionOptions } from '../client/temporal/connection.ts';
-import type { TemporalTarget } from '../client/temporal/connection.ts';
+import type { TemporalTarget } from '../client/temporal/target.ts';
 import { tunnelTo, type FrontTunnel, type TunnelUser } from '../client/temporal/front-tunnel.ts';
 import { CodedError } from '../contracts/failures.ts';
 import { retryOnError } from '../lib/poll.ts';

@@ -23,7 +23,6 @@ import { requireKnown, type Names } from '../ledger/known-names.ts';
 import { findImpossibleCheck, readDrillPlan } from '../recovery/plans/drill-plan.ts';
 import { delayUnknownRetention } from '../recovery/retention-changes.ts';
 import type { ScheduledAction, ShortInput } from '../scheduled-actions.ts';
-import { ScheduleRecords } from '../temporal/schedule-records.ts';
 import { TemporalSchedules, type Schedule } from '../temporal/schedules.ts';
 import { readEntry } from '../vms.ts';
 
@@ -37,6 +36,8 @@ async function change(
 ): Promise<Schedule> {
   const schedule = await apply(await schedulesIn(context));
   const { backend } = context;
+  // It loads Temporal's protocol definitions, which would slow the start of every command.
+  const { ScheduleRecords } = await import('../temporal/schedule-records.ts');
   try {
     await new ScheduleRecords(await backend.temporal(), await backend.ledger())
       .sync(schedule.name, ifMissing);

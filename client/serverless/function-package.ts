@@ -10,7 +10,7 @@ import { publicFileMode, secretFileMode, writeFileAtomically } from '../../lib/a
 import { readConfigFile } from '../../lib/input-file.ts';
 import { installationRoot, isCheckout, nativeProgram, version } from '../../lib/installation.ts';
 import { readCertificate } from '../../lib/pki/certificates.ts';
-import { temporalTarget } from '../temporal/connection.ts';
+import { temporalTarget } from '../temporal/target.ts';
 import { functionPaths } from './layout.ts';
 import type { FunctionCredentials } from './layout.ts';
 import { programFiles } from './program-files.ts';

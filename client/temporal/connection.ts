@@ -9,7 +9,6 @@ import type {
 } from '@temporalio/client';
 import { defaultPayloadConverter } from '@temporalio/common';
 import type { DataConverter, LoadedDataConverter, PayloadCodec } from '@temporalio/common';
-import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
 import { failureConverter } from '../../lib/codec/failure-converter.ts';
 import { createPayloadCodec } from '../../lib/codec/payload-codec.ts';
@@ -19,29 +18,7 @@ import { scriptPath } from '../../lib/installation.ts';
 import { grpcErrorOf } from '../failure-of-error.ts';
 import { frontPlaces, tunnelTo, type Fronts, type FrontTunnel } from './front-tunnel.ts';
 import { currentApiKey, renewingCredentials } from './renewed-credentials.ts';
-
-/** The `temporal` section of a configuration file. */
-export const temporalTarget = z.strictObject({
-  /** host:port of the frontend, or of the TLS proxy in front of it. */
-  address: z.string('address:port, e.g. 127.0.0.1:7233').regex(/^[^\s/]+:\d{1,5}$/),
-  /** Temporal namespace. */
-  namespace: z.string('a namespace, e.g. novacron').regex(/^[a-zA-Z0-9][a-zA-Z0-9._-]{0,99}$/),
-  /** TLS settings. `{}` trusts the public roots. Null is plain text, for loopback only. */
-  tls: z.strictObject({
-    /** Client certificate for mutual TLS; omit it with an API key. */
-    certPath: z.string().optional(),
-    /** Private key of the client certificate. */
-    keyPath: z.string().optional(),
-    /** Authority of the server's certificate. Default: the public roots. */
-    caPath: z.string().optional(),
-    /** Name in the server's certificate. Default: the host part of `address`. */
-    serverName: z.string().nullable().default(null),
-  }).refine(({ certPath, keyPath }) => (certPath === undefined) === (keyPath === undefined),
-    'both certPath and keyPath, or neither').nullable(),
-  /** File with an API key, sent as a bearer token (Temporal Cloud). */
-  apiKeyPath: z.string().optional(),
-});
-export type TemporalTarget = z.infer<typeof temporalTarget>;
+import type { TemporalTarget } from './target.ts';
 
 /** How long a first connection may take before it counts as failed. */
 const connectTimeoutMs = 10_000;

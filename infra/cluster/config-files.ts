@@ -4,7 +4,7 @@
  */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import type { TemporalTarget } from '../../client/temporal/connection.ts';
+import type { TemporalTarget } from '../../client/temporal/target.ts';
 import type { Identity } from '../../contracts/identity.ts';
 import { databaseRunDir } from '../../contracts/status/database-health.ts';
 import { publicFileMode, secretFileMode, writeFileAtomically } from '../../lib/atomic-file.ts';

@@ -3,7 +3,7 @@
  * from these, so that the demo shows what a user gets.
  */
 import { join } from 'node:path';
-import type { TemporalTarget } from '../../client/temporal/connection.ts';
+import type { TemporalTarget } from '../../client/temporal/target.ts';
 import type { TlsMaterial } from '../../lib/pki/certificates.ts';
 import type { ClusterSettings, EndpointAddress } from '../../lib/rpc/authority-wire.ts';
 

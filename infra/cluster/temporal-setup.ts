@@ -4,7 +4,7 @@ import { readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { failureOfError } from '../../client/failure-of-error.ts';
 import { connectTemporal } from '../../client/temporal/connection.ts';
-import type { TemporalTarget } from '../../client/temporal/connection.ts';
+import type { TemporalTarget } from '../../client/temporal/target.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { secretFileMode, writeFileAtomically } from '../../lib/atomic-file.ts';
 import { cacheDirectory, scriptPath } from '../../lib/installation.ts';

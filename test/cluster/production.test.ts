@@ -25,7 +25,7 @@ import { openRevocationList } from '../../lib/pki/revocation.ts';
 import {
   connectTemporal, temporalConnectionOptions, workerDataConverter,
 } from '../../client/temporal/connection.ts';
-import type { TemporalTarget } from '../../client/temporal/connection.ts';
+import type { TemporalTarget } from '../../client/temporal/target.ts';
 import { scriptPath } from '../../lib/installation.ts';
 import { serveLedger } from '../../runners/ledger/server.ts';
 import type { LedgerServer } from '../../runners/ledger/server.ts';

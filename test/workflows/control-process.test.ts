@@ -30,7 +30,7 @@ import {
 import {
   connectTemporal, temporalConnectionOptions, workerDataConverter,
 } from '../../client/temporal/connection.ts';
-import type { TemporalTarget } from '../../client/temporal/connection.ts';
+import type { TemporalTarget } from '../../client/temporal/target.ts';
 import { freePort } from '../../runners/free-port.ts';
 import { serveLedger } from '../../runners/ledger/server.ts';
 import type { LedgerServer } from '../../runners/ledger/server.ts';

@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { connectLedger, type LedgerConnection } from '../../../client/ledger/client.ts';
-import type { TemporalTarget } from '../../../client/temporal/connection.ts';
+import type { TemporalTarget } from '../../../client/temporal/target.ts';
 import type { Role } from '../../../contracts/identity.ts';
 import {
   controlSettings, ledgerSettings, temporalSettings,
