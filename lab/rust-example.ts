@@ -5,7 +5,8 @@ import { installationRoot } from '../lib/installation.ts';
 import { runCommand, type CommandOptions } from './command.ts';
 import { requireCheckout } from './installed-files.ts';
 
-const buildMsMax = 900_000;
+/** Other features can make Cargo compile every dependency again. */
+const buildMsMax = 3_600_000;
 
 /**
  * Compiles one where the set-up compiles, and answers its path. `selection`: cargo's words for

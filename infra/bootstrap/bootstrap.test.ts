@@ -124,3 +124,16 @@ it.each([
   const names = stepsFor({ purpose: 'long', args }).map(({ name }) => name);
   expect(names.filter((name) => /^Debian (13 kernel|guest)$/.test(name))).toEqual(expected);
 });
+
+it.each([
+  ['bench', ['cloud-types'], 'store moto'],
+  ['faults', ['recovery'], 'store seaweedfs'],
+  ['histories', [], 'zstd binding'],
+  ['long', ['test/long/isolated/console/libvirt.test.ts'], 'Debian 13 with libvirt'],
+  ['long', ['test/long/release-upgrade.test.ts'], 'programs of release 0.1.0'],
+])('sets up %s %j with the step %s, after its prerequisites', (purpose, args, name) => {
+  const steps = stepsFor({ purpose, args });
+  const names = steps.map((step) => step.name);
+  expect(names).toContain(name);
+  expect(names.slice(0, names.indexOf(name))).toEqual(expect.arrayContaining(steps[names.indexOf(name)]!.after));
+});

@@ -60,7 +60,7 @@ const startOf = (pid) => {
 };
 
 /** Longest wait for another run: longer than the slowest cold set-up. */
-const lockWaitMsMax = 30 * 60_000;
+const lockWaitMsMax = 120 * 60_000;
 
 /** One bootstrap at a time; a lock whose holder has died is taken over. */
 export const takeLock = async (path, onWait) => {

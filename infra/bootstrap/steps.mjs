@@ -72,9 +72,9 @@ const functionSteps = (purpose) => (needsFunctionSandbox(purpose) ? [{
   outputs: ['native/target/release/novacron-function'], run: buildFunctionSandbox,
 }] : []);
 
-const runScript = (path) => async ({ env, log, onLine }) => {
-  const script = join(root, path);
-  await runProgram(join(root, 'node_modules/.bin/node'), [script], { cwd: root, env, log, onLine });
+const runScript = (path, ...args) => async ({ env, log, onLine }) => {
+  await runProgram(join(root, 'node_modules/.bin/node'), [join(root, path), ...args],
+    { cwd: root, env, log, onLine });
   return 'done';
 };
 
@@ -218,7 +218,13 @@ const peersStep = {
   run: (context) => installSystemPackages({ ...context, purpose: 'peers' }),
 };
 
+const storeStep = (store) => storeSteps.find(({ name }) => name === `store ${store}`);
+
+/** Two campaigns that install it on first use would remove each other's files. */
+const faultSteps = (args) => (args[0] === 'recovery' ? [storeStep('seaweedfs')] : []);
+
 const benchSteps = (args) => [
+  ...args[0] === 'cloud-types' ? [storeStep('moto')] : [],
   ...['group', 'link', 'rdma'].includes(args[0]) ? [peersStep] : [],
   ...args.some((arg) => arg.includes('libvirt-tls')) ? [libvirtStep] : [],
   ...args.includes('libvirt-backup') ? [libvirtMachineStep] : [],
@@ -234,7 +240,9 @@ const mirrorSteps = [
   },
   {
     ...libvirtMachineStep,
-    tests: ['libvirt-histories', 'libvirt/demo', 'libvirt/return', 'libvirt/apparmor'],
+    tests: [
+      'libvirt-histories', 'libvirt/demo', 'libvirt/return', 'libvirt/apparmor', 'console/libvirt',
+    ],
   },
   {
     name: 'Debian 13 with libguestfs', after: ['system packages', 'npm packages'],
@@ -264,18 +272,23 @@ const releasedProgramsStep = {
     ...['package', 'promotion', 'upgrade', 'upgrade-group', 'upgrade-manual']
       .map((name) => `isolated/machines-${name}`),
   ],
-  run: runScript('test/support/released-native.ts'),
+  run: runScript('test/support/released-native.ts', 'deeae5f1'),
+};
+
+const firstReleaseStep = {
+  name: 'programs of release 0.1.0', after: releasedProgramsStep.after, tests: ['release-upgrade'],
+  run: runScript('test/support/released-native.ts', '16ff700'),
 };
 
 const releasedModulesStep = {
   name: 'npm packages of earlier releases', after: ['zstd binding'],
-  tests: [...releasedProgramsStep.tests, 'release-upgrade'],
+  tests: [...releasedProgramsStep.tests, ...firstReleaseStep.tests],
   run: runScript('test/support/released-modules.ts'),
 };
 
 const longTestSteps = (filters) => [
   ...mirrorSteps.filter(({ tests }) => selectsIsolatedTest(filters, tests)),
-  ...[releasedProgramsStep, releasedModulesStep]
+  ...[releasedProgramsStep, firstReleaseStep, releasedModulesStep]
     .filter(({ tests }) => selectsLongTest(filters, tests)),
   ...integrationTestSteps(filters),
   ...selectsLongTest(filters, ['training']) ? [trainingStep] : [],
@@ -284,7 +297,7 @@ const longTestSteps = (filters) => [
 /** The simulators need no VM and no system package, except for their native engines. */
 const scriptSteps = ['npm packages'];
 const compilerSteps = [...scriptSteps, 'kernel', 'tools', 'system packages'];
-const addonSteps = [...compilerSteps, 'native programs', 'native addon'];
+const addonSteps = [...compilerSteps, 'zstd binding', 'native programs', 'native addon'];
 /** Purposes that need only some of the steps. */
 const stepsOfPart = {
   sim: (args) =>
@@ -320,7 +333,7 @@ export const stepsFor = ({ purpose, args = [] }) => {
   const steps = allSteps(needsMachines ? 'machines' : purpose)
     .filter(({ name }) => names?.includes(name) ?? true);
   const more = {
-    sdk: stepsOfParts, long: longTestSteps, demo: demoSteps, bench: benchSteps,
+    sdk: stepsOfParts, long: longTestSteps, demo: demoSteps, bench: benchSteps, faults: faultSteps,
   }[purpose];
   return [...steps, ...more?.(args.filter((arg) => arg !== '--json')) ?? []];
 };

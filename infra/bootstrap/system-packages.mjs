@@ -45,7 +45,8 @@ const kernel = distribution().id === 'debian' ? 'linux-image-cloud-amd64' : 'lin
 const forFiles = ['guestfish', 'libguestfs-xfs', ...existsSync('/lib/modules') ? [] : [kernel]];
 const forPurpose = {
   test: forTests, ready: forTests, long: forLong, cluster: ['postgresql'], models: java,
-  bench: ['curl', 'zstd'], demo: ['curl'], machines: browser, files: forFiles, dns: ['bind9'],
+  bench: ['curl', 'zstd', 'python3-venv'], faults: ['curl'], demo: ['curl'], machines: browser,
+  files: forFiles, dns: ['bind9'],
   libvirt, outages: ['prometheus-blackbox-exporter'], pool: ['bind9', 'haproxy', 'wrk'],
   peers: ['etcd-server', 'iperf3', 'libfabric-dev'],
 };

@@ -30,4 +30,4 @@ export const releasedNative = async (commit: string): Promise<string> => join(
     await runCommand(['env', '-C', installationRoot, 'sh', '-ec', script, folder, commit], { timeoutMs: buildMsMax });
   }), 'native');
 
-if (import.meta.main) await releasedNative('deeae5f1');
+if (import.meta.main) await releasedNative(process.argv[2]!);

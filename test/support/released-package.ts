@@ -23,7 +23,7 @@ const script = `
 
 export async function releasedDeb(): Promise<string> {
   const [native, modules] = [await releasedNative(commit), await releasedModules(commit)];
-  return join(await cachedFolder('released', [script, basename(dirname(native))], async (folder) => {
+  return join(await cachedFolder('released', [script, ...[native, modules].map((one) => basename(dirname(one)))], async (folder) => {
     await runCommand(['env', '-C', installationRoot, 'sh', '-ec', script, folder, native, modules], { timeoutMs: buildMsMax });
   }), 'novacron_0.2.0_amd64.deb');
 }
