@@ -83,6 +83,18 @@ it('begins no step once the code that defines it may have changed', async () => 
   await expect(run([step('a')], { tell: () => write('steps.ts', '') })).rejects.toThrow('changed before a began');
 });
 
+it.each([
+  [[{ engines: [{ engine: 'direct', completed: 9 }, { engine: 'qemu', completed: 1 }] }], null],
+  [[{ failedSoFar: 0 }, { hardRuleViolations: 0, fallback: null }], null],
+  [[{ engines: [{ engine: 'direct', completed: 9 }, { engine: 'qemu', completed: 0 }] }], 'no run of qemu succeeded'],
+  [[{ engines: [{ engine: 'qemu', good: 0 }] }], 'no run of qemu succeeded'],
+  [[{ hardRuleViolations: 1 }], 'a placement broke a hard rule'],
+  [[{ fallback: 'no such file' }], 'the model was not scored: no such file'],
+  [[{ failedSoFar: 1 }, { verified: 20 }], 'a migration failed'],
+])('judges a benchmark that prints %j: %s', (lines, problem) => {
+  expect(releaseSteps(installationRoot).find(({ name }) => name.startsWith('bench/'))!.shortfall!(lines)).toBe(problem);
+});
+
 it('relies on no file importing a test', () => {
   const { status, stdout } = spawnSync('git', ['grep', '-lP', String.raw`(from |import[ (])'[^']*\.test\.ts'`, '*.ts'], { cwd: installationRoot, encoding: 'utf8' });
   expect([status, stdout]).toEqual([1, '']);

@@ -44,15 +44,32 @@ const migrations = 'migrate --runs 9 --engines direct,qemu-multifd,libvirt-tls';
 /** By name, with the arguments of those that do not run with their defaults. */
 const benchmarks: Readonly<Record<string, string>> = {
   ...Object.fromEntries([
-    'api', 'apply', 'choice', 'cloud', 'cloud-types', 'codec', 'disk', 'edge', 'engine', 'evacuate',
-    'forecast', 'gate', 'group', 'guest', 'health', 'libvirt-backup', 'link', 'placement', 'rdma',
-    'reads', 'replication', 'repository', 'return', 'scale', 'sites', 'size', 'upgrade', 'wave',
+    'api', 'apply', 'choice', 'cloud-types', 'codec', 'disk', 'edge', 'engine', 'evacuate',
+    'forecast', 'gate', 'guest', 'health', 'libvirt-backup', 'link', 'placement', 'rdma',
+    'reads', 'replication', 'repository', 'return', 'scale', 'sites', 'wave',
   ].map((name) => [name, name])),
+  'cloud': 'cloud --sizes 1GiB',
   'encryption': 'encryption --runs 3 --used 128MiB',
   'firewall': 'firewall --runs 40 --mebibytes 32',
+  'group': 'group --dir /var/tmp',
   'migrate-1GiB': `${migrations} --memory 1GiB --data 410MiB`,
   'migrate-4GiB': `${migrations} --memory 4GiB --data 1638MiB`,
+  'size-disk': 'size --disk 1GiB,2TiB --memory 192MiB --data 0 --dirty-rate 1MB/s --rate 62.5MB/s '
+    + '--rtt 50 --runs 1 --watch 1',
+  'size-memory': 'size --memory 6.4GiB,64GiB --runs 2',
+  'upgrade': 'upgrade --rate 12.5MB/s',
 };
+
+/** A benchmark reports these among its figures, and still exits with 0. */
+function benchShortfall(lines: readonly Line[]): string | null {
+  const { engines, hardRuleViolations, fallback } = lines.at(-1) ?? {};
+  const absent = (Array.isArray(engines) ? engines as Line[] : [])
+    .find(({ completed, good }) => (completed ?? good) === 0);
+  if (absent !== undefined) return `no run of ${String(absent['engine'])} succeeded`;
+  if (Number(hardRuleViolations) > 0) return 'a placement broke a hard rule';
+  if (typeof fallback === 'string') return `the model was not scored: ${fallback}`;
+  return lines.some(({ failedSoFar }) => Number(failedSoFar) > 0) ? 'a migration failed' : null;
+}
 
 const scriptOfFolder: Readonly<Record<string, string>> =
   { cluster: 'test:cluster', models: 'models' };
@@ -99,7 +116,7 @@ const randomisedSteps: readonly Step[] = [
 const measurements: readonly Step[] = [
   soak('migrations'), soak('mixed'),
   ...Object.entries(benchmarks).map(([name, words]) =>
-    ({ name: `bench/${name}`, command: `bench ${words}` })),
+    ({ name: `bench/${name}`, command: `bench ${words}`, shortfall: benchShortfall })),
   { name: 'package', command: 'package' },
 ];
 

@@ -47,4 +47,5 @@ test('aims are judged by what should have shown each attack', () => {
   expect(aimsOf([missed])).toMatchObject({ provenShare: 0, areReached: false });
   expect(aimsOf([found])).toMatchObject({ provenShare: 1, areReached: true });
   expect(aimsOf([{ ...found, falseAccusations: 1 }]).areReached).toBe(false);
+  expect(aimsOf([{ ...missed, shownBy: 'opinion' }])).toMatchObject({ opinionShare: 0, areReached: false });
 }, timeout);

@@ -68,6 +68,7 @@ const percent = (share: number): string => `${(share * 100).toFixed(1)} %`;
 
 const textOfAims = (aims: Aims): string => [
   `proven, of attacks that leave proof: ${percent(aims.provenShare)} (aim: 100 %)`,
+  `found, of those that replicas observe: ${percent(aims.opinionShare)} (aim: 100 %)`,
   `found, of those with the clock: ${percent(aims.habitShare)} (aim: 90 %)`,
   `false accusations: ${aims.falseAccusations}, or `
     + `${aims.falseAccusationsPerHonestHour.toFixed(4)} an honest member's hour (aim: 0.01)`,

@@ -49,6 +49,7 @@ export function verdictOn(
 export interface Aims {
   /** Attacks that leave proof: share of runs in which it was found. */
   readonly provenShare: number;
+  readonly opinionShare: number;
   readonly habitShare: number;
   /** Over all runs, those in which nobody lies included. */
   readonly falseAccusations: number;
@@ -65,9 +66,11 @@ export function aimsOf(verdicts: readonly Verdict[]): Aims {
   const falseAccusations = sum(verdicts.map((verdict) => verdict.falseAccusations));
   const perHour = falseAccusations / sum(verdicts.map((verdict) => verdict.honestHours));
   const [provenShare, habitShare] = [share('proof', 'proven'), share('habit', 'found')];
+  const opinionShare = share('opinion', 'found');
   const violations = sum(verdicts.map((verdict) => verdict.violations));
   return {
-    provenShare, habitShare, falseAccusations, falseAccusationsPerHonestHour: perHour,
-    areReached: provenShare === 1 && habitShare >= 0.9 && perHour <= 0.01 && violations === 0,
+    provenShare, opinionShare, habitShare, falseAccusations, falseAccusationsPerHonestHour: perHour,
+    areReached: provenShare === 1 && opinionShare === 1 && habitShare >= 0.9 && perHour <= 0.01
+      && violations === 0,
   };
 }
