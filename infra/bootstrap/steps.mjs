@@ -221,7 +221,9 @@ const peersStep = {
 const storeStep = (store) => storeSteps.find(({ name }) => name === `store ${store}`);
 
 /** Two campaigns that install it on first use would remove each other's files. */
-const faultSteps = (args) => (args[0] === 'recovery' ? [storeStep('seaweedfs')] : []);
+const faultSteps = (args) =>
+  (args[0] === 'recovery' && !args.some((arg) => /^(--list|--help|-h)$/.test(arg))
+    ? [storeStep('seaweedfs')] : []);
 
 const benchSteps = (args) => [
   ...args[0] === 'cloud-types' ? [storeStep('moto')] : [],
