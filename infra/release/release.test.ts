@@ -88,6 +88,7 @@ it.each([
   [[{ failedSoFar: 0 }, { hardRuleViolations: 0, fallback: null }], null],
   [[{ engines: [{ engine: 'direct', completed: 9 }, { engine: 'qemu', completed: 0 }] }], 'no run of qemu succeeded'],
   [[{ engines: [{ engine: 'qemu', good: 0 }] }], 'no run of qemu succeeded'],
+  [[{ completed: 0 }, { completed: 2 }], 'no run of one size counts'],
   [[{ hardRuleViolations: 1 }], 'a placement broke a hard rule'],
   [[{ fallback: 'no such file' }], 'the model was not scored: no such file'],
   [[{ failedSoFar: 1 }, { verified: 20 }], 'a migration failed'],

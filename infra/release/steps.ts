@@ -54,7 +54,7 @@ const benchmarks: Readonly<Record<string, string>> = {
   'group': 'group --dir /var/tmp',
   'migrate-1GiB': `${migrations} --memory 1GiB --data 410MiB`,
   'migrate-4GiB': `${migrations} --memory 4GiB --data 1638MiB`,
-  'size-disk': 'size --disk 1GiB,2TiB --memory 192MiB --data 0 --dirty-rate 1MB/s --rate 62.5MB/s '
+  'size-disk': 'size --disk 1GiB,2TiB --memory 192MiB --data 0 --dirty-rate 1MB/s --rate 12.5MB/s '
     + '--rtt 50 --runs 1 --watch 1',
   'size-memory': 'size --memory 6.4GiB,64GiB --runs 2',
   'upgrade': 'upgrade --rate 12.5MB/s',
@@ -66,6 +66,7 @@ function benchShortfall(lines: readonly Line[]): string | null {
   const absent = (Array.isArray(engines) ? engines as Line[] : [])
     .find(({ completed, good }) => (completed ?? good) === 0);
   if (absent !== undefined) return `no run of ${String(absent['engine'])} succeeded`;
+  if (lines.some(({ completed }) => completed === 0)) return 'no run of one size counts';
   if (Number(hardRuleViolations) > 0) return 'a placement broke a hard rule';
   if (typeof fallback === 'string') return `the model was not scored: ${fallback}`;
   return lines.some(({ failedSoFar }) => Number(failedSoFar) > 0) ? 'a migration failed' : null;
