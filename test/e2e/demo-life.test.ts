@@ -102,7 +102,7 @@ describeInLab('the demo', () => {
     expect(said).toMatch(/migrating demo from h1 to h2.*checking every page.*The lab is still running/s);
   }, 2 * testMsMax);
 
-  it('is one a machine, while it runs and while its lab stays; --down ends it', async () => {
+  itLong('is one a machine, while it runs and while its lab stays; --down ends it', async () => {
     const first = start(...small);
     await first.says(/booting/);
     const beside = await start(...small).ends;

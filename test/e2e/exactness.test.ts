@@ -150,7 +150,7 @@ describeInLab('the check of what arrived', () => {
     await guest.expectAt(target, before, 1);
   });
 
-  it('keeps a VM standing that wrote a missed page, also over a restart, and lets it go on', async () => {
+  itLong('keeps a VM standing that wrote a missed page, also over a restart, and lets it go on', async () => {
     const { target, source } = await moveDamaged();
     await counterStands();
     await stage.killAndRestart(`host-${target.name}`);

@@ -3,6 +3,7 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { mib } from '../../contracts/units.ts';
 import { hostStateDirectory } from '../../lab/compose.ts';
 import { noisy, storePath, storeUsage } from '../forecast/fixtures.ts';
+import { itLong } from '../support/it-long.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { MoveStage, stageMsMax } from '../support/move-stage.ts';
 import { askOperator } from '../support/operator.ts';
@@ -28,7 +29,7 @@ describeInLab('forecasts and reports', () => {
       .toMatchObject([{ host: 'h1', path: 'repository/offsite', measure: 'rate', value: 1e6 }]);
   });
 
-  it('record a migration\'s forecast beside its result', async () => {
+  itLong('record a migration\'s forecast beside its result', async () => {
     const guest = await stage.guest({ name: 'db', octet: 151, dataMib: 48 });
     const [source, target] = [stage.lab.host(1).name, stage.lab.host(2).name];
     const { figures } = await guest.moveAndExpect({ policy: { bandwidthBytesPerSecond: 20e6 } });

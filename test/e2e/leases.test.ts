@@ -8,6 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { GuardView } from '../support/guard-view.ts';
 import { meetGuest } from '../../lab/bench/measure.ts';
+import { itLong } from '../support/it-long.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { MoveStage, stageMsMax, until } from '../support/move-stage.ts';
 import type { GuestBefore, StageGuest } from '../support/move-stage.ts';
@@ -22,15 +23,12 @@ const lateMsMax = 1_500;
 describeInLab('leases', () => {
   let stage: MoveStage;
   let leased: StageGuest;
-  /** Given a new epoch while its runner is dead. */
-  let given: StageGuest;
   let free: StageGuest;
 
   beforeAll(async () => {
     stage = await MoveStage.raise({ hostCount: 2, leaseTtlMs });
-    [leased, given, free] = await Promise.all([
+    [leased, free] = await Promise.all([
       stage.guest({ name: 'leased', octet: 160, failover: 'automatic' }),
-      stage.guest({ name: 'given', octet: 162, failover: 'automatic' }),
       stage.guest({ name: 'free', octet: 161 }),
     ]);
   }, stageMsMax);
@@ -129,7 +127,9 @@ describeInLab('leases', () => {
     await expectUnharmed(leased, before);
   });
 
-  it('end under a dead runner; the next one lets go on what is still its own', async () => {
+  itLong('end under a dead runner; the next one lets go on what is still its own', async () => {
+    // It is given a new epoch while its runner is dead.
+    const given = await stage.guest({ name: 'given', octet: 162, failover: 'automatic' });
     const [guard, before] = [await guardOf(leased), await begin(leased)];
     const [givenGuard, givenBefore] = [await guardOf(given), await stage.entry(given.vm)];
     const { vmmPid } = await givenGuard.processes();

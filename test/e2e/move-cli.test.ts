@@ -93,7 +93,7 @@ describeInLab('the command line in the lab', () => {
       hosts: [{ host: 'h1', vmCount: 1 }, { host: 'h2', vmCount: 0 }, { host: 'h3' }] });
   });
 
-  it('makes a VM of an image alone, repeats that, and migrates it without an address', async () => {
+  itLong('makes a VM of an image alone, repeats that, and migrates it without an address', async () => {
     const image = join(stage.lab.directories.data, 'from elsewhere.vmdk');
     await runCommand(['qemu-img', 'create', '-q', '-f', 'vmdk', image, '8M']);
     const create = ['vm', 'create', 'short', '--image', image, '--memory', '64M'];
@@ -182,7 +182,7 @@ describeInLab('the command line in the lab', () => {
     expect(foreign.headers.get('access-control-allow-origin'), 'pages of others').toBeNull();
   });
 
-  it('commands a move that runs, and says why it is not there yet', async () => {
+  itLong('commands a move that runs, and says why it is not there yet', async () => {
     const before = await guest.begin();
     const started = await ask('migrate', vm, '--to', 'h1', '--bandwidth', '500KB',
       '--request', 'commanded', '--post-copy', 'never');

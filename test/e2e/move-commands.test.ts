@@ -1,7 +1,7 @@
 /**
  * What can be asked of a move while it runs: pause, resume, bandwidth, budget, post-copy, cancel;
- * the same request again, another target, Terminate and Reset from Temporal's UI. One lab, two
- * guests, which every test finds running and leaves running.
+ * the same request again, another target, Terminate and Reset from Temporal's UI. Every test
+ * finds the guest running and leaves it running.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
@@ -28,20 +28,13 @@ const heavyLoad: GuestLoad = {
 describeInLab('commands to a move that runs', () => {
   let stage: MoveStage;
   let guest: StageGuest;
-  /** Waits for an end beside the first one. */
-  let second: StageGuest;
 
   beforeAll(async () => {
     stage = await MoveStage.raise({ hostCount: 2 });
-    [guest, second] = await Promise.all([
-      stage.guest({ name: 'commanded', octet: 100, dataMib: 32 }),
-      stage.guest({ name: 'second', octet: 101 }),
-    ]);
+    guest = await stage.guest({ name: 'commanded', octet: 100, dataMib: 32 });
   }, stageMsMax);
   // What a failed test left open must not fail the next one.
-  afterEach(async () => {
-    for (const { vm } of [guest, second]) await stage.endOpenMove(vm);
-  }, stageMsMax);
+  afterEach(() => stage.endOpenMove(guest.vm), stageMsMax);
   afterAll(() => stage.lower(), stageMsMax);
 
   it('pauses, resumes, and goes as fast as it is told', async () => {
@@ -139,7 +132,7 @@ describeInLab('commands to a move that runs', () => {
     await guest.moveAndExpect();
   });
 
-  it('joins the same request, refuses another one, and answers a finished one again', async () => {
+  itLong('joins the same request, refuses another one, and answers a finished one again', async () => {
     const before = await guest.begin();
     const target = await guest.otherHost();
     const source = await guest.host();
@@ -244,10 +237,12 @@ describeInLab('commands to a move that runs', () => {
 
   itLong('is terminated in the UI, in mid-copy and at the switchover: it ends, the VM runs whole, '
     + 'the next move succeeds', async () => {
+    const second = await stage.guest({ name: 'second', octet: 101 });
     // Both wait for most of their time: side by side, with a guest each.
     const ends = await Promise.allSettled([endInMidCopy(guest), endAtSwitchover(second)]);
     for (const end of ends) if (end.status === 'rejected') throw end.reason;
-  });
+    await second.discard();
+  }, 2 * stageMsMax);
 
   itLong('is reset in the UI in mid-copy: the new run takes the session up', async () => {
     const before = await guest.begin();

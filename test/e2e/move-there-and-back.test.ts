@@ -10,6 +10,7 @@ import { runCommand } from '../../lab/command.ts';
 import { hostStateDirectory } from '../../lab/compose.ts';
 import { runLifecycle } from '../../client/temporal/lifecycle.ts';
 import { diskPath, vmPaths } from '../../runners/hypervisor/vm-directory.ts';
+import { runsLongCases } from '../support/it-long.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { lightLoad, MoveStage, stageMsMax } from '../support/move-stage.ts';
 import type { StageGuest } from '../support/move-stage.ts';
@@ -29,7 +30,7 @@ describeInLab('there and back', () => {
   afterAll(() => stage.lower(), stageMsMax);
 
   describe.each([
-    { vcpuCount: 1, format: 'raw' as const, octet: 110 },
+    ...runsLongCases ? [{ vcpuCount: 1, format: 'raw' as const, octet: 110 }] : [],
     { vcpuCount: 2, format: 'qcow2' as const, octet: 111 },
   ])('$vcpuCount vCPU, $format', ({ vcpuCount, format, octet }) => {
     let guest: StageGuest;

@@ -4,6 +4,7 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { connect, type NovaCron } from '../../client/index.ts';
 import { ranked } from '../../contracts/rollout/cohort.ts';
 import { installationRoot } from '../../lib/installation.ts';
+import { itLong } from '../support/it-long.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { MoveStage, until } from '../support/move-stage.ts';
 import { askOperator } from '../support/operator.ts';
@@ -32,7 +33,7 @@ describeInLab('a flag rollout', () => {
     expect((await client.flags.reset('bundles')).off).toEqual([]);
   });
 
-  it('waits for approval after the canary, excludes other rollouts, and is undone', async () => {
+  itLong('waits for approval after the canary, excludes other rollouts, and is undone', async () => {
     await askOperator(stage, 'rollout', 'start', 'quic=off', '--approval', '--request', 'one',
       '--soak', '0', '--round-trips', '0');
     await until('the canary passes', async () => {
@@ -53,7 +54,7 @@ describeInLab('a flag rollout', () => {
     expect(await hostsWithout('quic')).toEqual([]);
   });
 
-  it('runs a function as a health check, and does not begin without it', async () => {
+  itLong('runs a function as a health check, and does not begin without it', async () => {
     const options = { hosts: 'h1', soak: 0, roundTrips: 0, function: 'echo' };
     expect(await client.rollouts.start('filler=off', options)).toMatchObject({
       outcome: 'refused', failure: { detail: expect.stringContaining('function on h1: no data') } });
