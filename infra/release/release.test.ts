@@ -84,14 +84,8 @@ it('begins no step once the code that defines it may have changed', async () => 
 });
 
 it.each([
-  [[{ engines: [{ engine: 'direct', completed: 9 }, { engine: 'qemu', completed: 1 }] }], null],
-  [[{ failedSoFar: 0 }, { hardRuleViolations: 0, fallback: null }], null],
-  [[{ engines: [{ engine: 'direct', completed: 9 }, { engine: 'qemu', completed: 0 }] }], 'no run of qemu succeeded'],
-  [[{ engines: [{ engine: 'qemu', good: 0 }] }], 'no run of qemu succeeded'],
-  [[{ completed: 0 }, { completed: 2 }], 'no run of one size counts'],
-  [[{ hardRuleViolations: 1 }], 'a placement broke a hard rule'],
-  [[{ fallback: 'no such file' }], 'the model was not scored: no such file'],
-  [[{ failedSoFar: 1 }, { verified: 20 }], 'a migration failed'],
+  [[{ totalMs: 5 }, { shortfall: null }], null],
+  [[{ shortfall: null }, { shortfall: 'a migration failed' }, { verified: 20 }], 'a migration failed'],
 ])('judges a benchmark that prints %j: %s', (lines, problem) => {
   expect(releaseSteps(installationRoot).find(({ name }) => name.startsWith('bench/'))!.shortfall!(lines)).toBe(problem);
 });

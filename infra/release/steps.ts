@@ -60,17 +60,9 @@ const benchmarks: Readonly<Record<string, string>> = {
   'upgrade': 'upgrade --rate 12.5MB/s',
 };
 
-/** A benchmark reports these among its figures, and still exits with 0. */
-function benchShortfall(lines: readonly Line[]): string | null {
-  const { engines, hardRuleViolations, fallback } = lines.at(-1) ?? {};
-  const absent = (Array.isArray(engines) ? engines as Line[] : [])
-    .find(({ completed, good }) => (completed ?? good) === 0);
-  if (absent !== undefined) return `no run of ${String(absent['engine'])} succeeded`;
-  if (lines.some(({ completed }) => completed === 0)) return 'no run of one size counts';
-  if (Number(hardRuleViolations) > 0) return 'a placement broke a hard rule';
-  if (typeof fallback === 'string') return `the model was not scored: ${fallback}`;
-  return lines.some(({ failedSoFar }) => Number(failedSoFar) > 0) ? 'a migration failed' : null;
-}
+/** A benchmark reports it among its figures, and still exits with 0. */
+const benchShortfall = (lines: readonly Line[]): string | null =>
+  lines.map(({ shortfall }) => shortfall).find((said) => typeof said === 'string') ?? null;
 
 const scriptOfFolder: Readonly<Record<string, string>> =
   { cluster: 'test:cluster', models: 'models' };

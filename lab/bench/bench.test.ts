@@ -176,6 +176,11 @@ describe('summariseRuns', () => {
     expect(summary.engines[0]).toMatchObject({ runs: 5, completed: 3, damaged: 1, failed: 1 });
     expect(summary.engines[0]?.figures.totalMs).toEqual({ median: 200, min: 100, max: 300 });
   });
+  it('falls short if an engine has no run that counts', () => {
+    const broken = brokenRun('qemu', 1, new Error('no guest'));
+    expect(summariseRuns([run('direct', {}), broken]).shortfall).toBe('no run of qemu succeeded');
+    expect(summariseRuns([run('qemu', {}), broken]).shortfall).toBeNull();
+  });
   it('shows runs that could not be made, and leaves late links out of everything', () => {
     const summary = summariseRuns([
       run('qemu', { totalMs: 100 }), brokenRun('qemu', 2, new Error('no guest')),

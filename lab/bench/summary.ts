@@ -68,7 +68,12 @@ export interface BenchSummary {
   readonly engines: readonly EngineSummary[];
   readonly ratios: Readonly<Partial<Record<EngineName, Ratios>>>;
   readonly bestPeer: Readonly<Partial<Record<Figure, { engine: EngineName; ratio: number }>>>;
+  readonly shortfall: string | null;
 }
+
+/** Fails the benchmark's step in a release. */
+export const withoutGoodRun = (absent: { readonly engine: string } | undefined): string | null =>
+  (absent === undefined ? null : `no run of ${absent.engine} succeeded`);
 
 /** Sums a series up; the ratios are empty when `direct` was not among the engines. */
 export function summariseRuns(runs: readonly RunRecord[]): BenchSummary {
@@ -91,7 +96,8 @@ export function summariseRuns(runs: readonly RunRecord[]): BenchSummary {
     }
     if (best !== null) bestPeer[figure] = { engine: best.engine, ratio: ratioOf(own, best.median) };
   }
-  return { msg: 'summary', engines, ratios, bestPeer };
+  const shortfall = withoutGoodRun(engines.find(({ completed }) => completed === 0));
+  return { msg: 'summary', engines, ratios, bestPeer, shortfall };
 }
 
 const ratioOf = (own: number, other: number): number => Number((own / other).toFixed(3));

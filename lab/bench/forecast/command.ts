@@ -50,8 +50,10 @@ async function benchForecast(flags: ForecastFlags): Promise<void> {
   const summary = { traceCount: traces.length, skippedCount: skipped.length, ...figures };
   const rows = Object.keys(horizons[0]!).map((key) =>
     [key, ...horizons.map((score) => score[key as keyof typeof score] ?? '-')]);
-  output.line({ msg: 'summary', horizons, ...summary, fallback, settings: flags }, textTable(
-    [...rows, ...Object.entries(summary).map(([key, value]) => [key, value ?? '-'])]).join('\n'));
+  const shortfall = fallback === null ? null : `the model was not scored: ${fallback}`;
+  output.line({ msg: 'summary', horizons, ...summary, fallback, shortfall, settings: flags },
+    textTable([...rows, ...Object.entries(summary).map(([key, value]) => [key, value ?? '-'])])
+      .join('\n'));
 }
 
 export function addForecastCommand(program: Command): void {

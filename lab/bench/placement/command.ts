@@ -77,7 +77,8 @@ async function benchPlacement(flags: PlacementFlags): Promise<void> {
     secondRunMoves: sum(rows, (row) => row.secondRunMoves ?? 0),
     ...await measureSaving(randomOf(seed)), costAboveOptimum: await measureGap(randomOf(seed)),
   });
-  output.line({ msg: 'summary', ...figures, settings: flags },
+  const shortfall = figures.hardRuleViolations > 0 ? 'a placement broke a hard rule' : null;
+  output.line({ msg: 'summary', ...figures, shortfall, settings: flags },
     textTable(Object.entries(figures).map(([name, value]) => [name, String(value)])).join('\n'));
 }
 

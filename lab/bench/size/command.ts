@@ -81,7 +81,9 @@ function sumUp(guest: GuestOrder, records: readonly RunRecord[], output: Output)
   const told = good.length === 0 ? '' : `, median ${figures.wholeMs} ms in all and `
     + `${figures.downtimeMs} ms down, longest gap ${figures.outsideGapMsMax} ms, `
     + `largest runner ${formatBytes(figures.runnerRssBytesMax)}`;
-  output.line({ msg: 'summary', memoryBytes, diskBytes, completed: good.length, ...figures },
+  const shortfall = good.length === 0 ? 'no run of one size counts' : null;
+  output.line(
+    { msg: 'summary', memoryBytes, diskBytes, completed: good.length, ...figures, shortfall },
     `${formatBytes(memoryBytes)} of memory, ${formatBytes(diskBytes)} of disk: `
     + `${good.length} of ${records.length} runs count${told}`);
   if (records.some(({ guestVerified }) => !guestVerified)) process.exitCode = 1;

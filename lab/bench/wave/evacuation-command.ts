@@ -77,7 +77,8 @@ async function benchEvacuate(flags: EvacuateFlags): Promise<void> {
           const outcome = await drain(client, host, `g${guests}-${run}`);
           const msPerVm = Math.round(outcome.totalMs / guests);
           const failed = await client.workflow.count(failedMigrations);
-          output.line({ guests, run, msPerVm, failedSoFar: failed.count, ...outcome },
+          const shortfall = failed.count > 0 ? 'a migration failed' : null;
+          output.line({ guests, run, msPerVm, failedSoFar: failed.count, shortfall, ...outcome },
             `${guests} guests: ${outcome.kind}, ${msPerVm} ms each, ${failed.count} failed so far`);
           if (outcome.movedCount !== guests || failed.count > 0) reportLogs(surroundings);
           if (outcome.movedCount !== guests) throw new Error(JSON.stringify(outcome.skipped));

@@ -12,6 +12,7 @@ import type { GuestLoad, RunRecord } from '../measure.ts';
 import { MoveMeter } from '../meter.ts';
 import { guestOrder, makeEngine } from '../migrate-series.ts';
 import type { SeriesPlace } from '../migrate-series.ts';
+import { withoutGoodRun } from '../summary.ts';
 
 /** What is measured. */
 export interface WaveOptions {
@@ -65,6 +66,7 @@ export interface WaveSummary {
   readonly engines: readonly (EngineWaves & {
     readonly ofPeer: { readonly wireBytes: number | null; readonly wholeMs: number | null };
   })[];
+  readonly shortfall: string | null;
 }
 
 /** What the moves of one wave come to. Pure. */
@@ -109,6 +111,7 @@ export function summariseWaves(waves: readonly WaveRecord[]): WaveSummary {
         wholeMs: ratioOf(direct?.wholeMs, peer.wholeMs),
       },
     })),
+    shortfall: withoutGoodRun(engines.find(({ good }) => good === 0)),
   };
 }
 

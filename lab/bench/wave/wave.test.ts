@@ -25,7 +25,7 @@ describe('a wave', () => {
       .toMatchObject({ wholeMs: null, guests: 2, verified: 1 });
   });
   it('is compared by medians of the good ones', () => {
-    const { engines } = summariseWaves([
+    const { engines, shortfall } = summariseWaves([
       wave('direct', { wireBytes: 20 }), wave('direct', { wireBytes: 1, verified: 3 }),
       wave('qemu', { wholeMs: 100 }), wave('qemu-multifd', { verified: 0 }),
     ]);
@@ -34,6 +34,7 @@ describe('a wave', () => {
       { engine: 'qemu', ofPeer: { wireBytes: 0.2, wholeMs: 0.5 } },
       { engine: 'qemu-multifd', good: 0, wireBytes: null, ofPeer: { wireBytes: null } },
     ]);
+    expect(shortfall).toBe('no run of qemu-multifd succeeded');
   });
 });
 
