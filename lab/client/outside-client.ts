@@ -3,6 +3,7 @@ import { spawn } from 'node:child_process';
 import type { ChildProcessByStdio } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { CodedError } from '../../contracts/failures.ts';
 import { scriptPath } from '../../lib/installation.ts';
 import { commandIn, labVariable } from '../processes.ts';
@@ -13,6 +14,8 @@ import type { WitnessRequest, WitnessStatus } from './witness-line.ts';
 
 /** Reading back takes longer with each minute of writes. */
 const readBackMsMax = 300_000;
+/** What the client gets on top of the time that it waits for the guest. */
+const answerMarginMs = 30_000;
 
 const program = scriptPath('lab/client/main.ts');
 
@@ -87,10 +90,12 @@ export class OutsideClient {
     const { status } = await this.#ask({ op: 'probe' });
     return status as WitnessStatus | null;
   }
-  /** The same for a verdict: it accepts a slow answer. Null also if this client has ended. */
+  /** The same for a verdict: it accepts a slow answer. Fails if this client has ended. */
   awaitAnswer(timeoutMs = 15_000): Promise<WitnessStatus | null> {
-    return this.#ask({ op: 'await-answer', timeoutMs }, timeoutMs)
-      .then(({ status }) => status as WitnessStatus | null, () => null);
+    const asked = this.#ask({ op: 'await-answer', timeoutMs }, timeoutMs + answerMarginMs)
+      .then(({ status }) => status as WitnessStatus | null);
+    // The client's last probe may outlast the limit.
+    return Promise.race([asked, sleep(timeoutMs, null, { ref: false })]);
   }
   /** Fills Redis with data that does not compress. */
   async fill(bytes: number): Promise<void> { await this.#ask({ op: 'fill', bytes }); }
@@ -122,7 +127,7 @@ export class OutsideClient {
 
   async #ask(
     command: { readonly op: string } & Record<string, unknown>,
-    timeoutMs = witnessAnswerMsMax + 30_000,
+    timeoutMs = witnessAnswerMsMax + answerMarginMs,
   ): Promise<Record<string, unknown>> {
     const id = this.#nextId++;
     const answer = await new Promise<Record<string, unknown> | null>((resolve) => {

@@ -10,7 +10,7 @@ interface Witness {
 }
 
 /** Short, so that repeated probes notice at once when a guest is back. */
-const probeMsMax = 1_000;
+export const probeMsMax = 1_000;
 
 /** One connection; null if it is not accepted, or not answered, within `msMax` each. */
 export async function probe(witness: Witness, msMax = probeMsMax): Promise<WitnessStatus | null> {

@@ -7,6 +7,7 @@ import type { MigrationOutcome } from '../../contracts/migration.ts';
 import { migrationOutcome } from '../../client/temporal/migration.ts';
 import type { VmEntry } from '../../contracts/ownership.ts';
 import { pollUntil } from '../../lib/poll.ts';
+import { probeMsMax } from '../client/probe.ts';
 import type { WitnessStatus } from '../client/witness-line.ts';
 import { movedOn } from './going-on.ts';
 import type { CampaignGuest } from './guests.ts';
@@ -18,9 +19,7 @@ import { within } from './waiting.ts';
 export const recoveryMsMax = 90_000;
 /** A sweep of a runner looks every 3 s; what nobody attends any more ends after 30 s. */
 const cleanMsMax = 45_000;
-const probeMsMax = 5_000;
-/** Even a migration that has used up its time leaves the guest one probe's. */
-const [answerMsMin, answerMsMax] = [1_000, 15_000];
+const [clientMsMax, answerMsMax] = [5_000, 15_000];
 
 /** What came after the fault; times in ms from its end. */
 export interface Recovery {
@@ -68,7 +67,7 @@ export async function recover(order: Order): Promise<Recovery> {
   const { cluster, guest, faultEndMs } = order;
   const leftMs = (): number => Math.max(0, faultEndMs + recoveryMsMax - performance.now());
   const sinceMs = (): number => Math.round(performance.now() - faultEndMs);
-  const probe = (): Promise<WitnessStatus | null> => within(guest.outside.probe(), probeMsMax);
+  const probe = (): Promise<WitnessStatus | null> => within(guest.outside.probe(), clientMsMax);
   const ended = async (): Promise<[MigrationOutcome | null, VmEntry | null, number | null]> => {
     const outcome = await outcomeOf(order, leftMs());
     // Afterwards: before the move is reserved the entry looks as if it were over.
@@ -87,9 +86,9 @@ export async function recover(order: Order): Promise<Recovery> {
         .then((place) => (place === null ? null : sinceMs())),
     ]),
   ]);
-  // It answered once; what counts is that it still does.
+  // It answered once; what counts is that it still does. It always gets one probe's time.
   const status = await guest.outside.awaitAnswer(
-    Math.min(Math.max(leftMs(), answerMsMin), answerMsMax));
+    Math.min(Math.max(leftMs(), probeMsMax), answerMsMax));
   const { hosts } = cluster.lab.plan;
   let orphans: string[] = [];
   await pollUntil(async () => {
