@@ -6,7 +6,7 @@ import { runCommand, type CommandOptions } from './command.ts';
 import { requireCheckout } from './installed-files.ts';
 
 /** Other features can make Cargo compile every dependency again. */
-const buildMsMax = 3_600_000;
+const cargoMsMax = 3_600_000;
 
 /**
  * Compiles one where the set-up compiles, and answers its path. `selection`: cargo's words for
@@ -20,7 +20,7 @@ export async function buildExample(
     'cargo', 'build', '--manifest-path', join(installationRoot, 'native/Cargo.toml'), '--release',
     '--target', 'host-tuple', ...selection, '--example', example,
     '--message-format', 'json-render-diagnostics',
-  ], { timeoutMs: buildMsMax, ...options });
+  ], { timeoutMs: cargoMsMax, ...options });
   const path = new RegExp(`"executable":"([^"]+/${example})"`).exec(said)?.[1];
   if (path === undefined) throw new CodedError('internal', `cargo has not built ${example}`);
   return path;

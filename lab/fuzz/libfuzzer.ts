@@ -14,8 +14,6 @@ const corpus = join(cacheDirectory, 'fuzz/corpus');
 /** Inputs that crashed are kept here. */
 export const crashesFolder = join(cacheDirectory, 'fuzz/crashes');
 
-/** A first build compiles the crates of others, too. */
-const buildMsMax = 3_600_000;
 /** An input has room for two TLS records; a minute for one is a hang, a GiB a bomb. */
 const limits = ['-max_len=32768', '-timeout=60', '-rss_limit_mb=1024'];
 /** The end of the output holds the figures, and the crash. */
@@ -25,7 +23,6 @@ const keptCharactersMax = 100_000;
 export async function rustFuzzer(): Promise<Fuzzer> {
   const program = await buildExample(
     'libfuzzer', ['--workspace', '--features', 'novacron-fuzz/libfuzzer'], {
-      timeoutMs: buildMsMax,
       environment: { RUSTC_WORKSPACE_WRAPPER: join(installationRoot, 'native/fuzz/instrument.sh') },
     });
   mkdirSync(crashesFolder, { recursive: true });

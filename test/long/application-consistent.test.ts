@@ -9,13 +9,13 @@ import { runCommand } from '../../lab/command.ts';
 import { imageDirectory } from '../../lab/compose.ts';
 import { placeDebianImage } from '../../lab/debian-guest/image.ts';
 import { debianBootMsMax, debianSpec, labSshKey } from '../../lab/debian-guest/spec.ts';
+import { buildMsMax } from '../../lab/machines/cached-folder.ts';
 import { retryOnError } from '../../lib/poll.ts';
 import { askGuestAgent } from '../../runners/hypervisor/qmp/guest-agent.ts';
 import { describeWith, missingForLab, missingPrograms } from '../support/lab-needs.ts';
 import { MoveStage, until } from '../support/move-stage.ts';
 import { ProtectStage } from '../support/protect-stage.ts';
 
-const buildMsMax = 1_800_000;
 const vm = vmName('debian');
 
 describeWith('a guest with an agent', [...missingForLab(), ...missingPrograms('mmdebstrap')], () => {

@@ -10,11 +10,10 @@ import { runCommand } from '../../lab/command.ts';
 import { imageDirectory } from '../../lab/compose.ts';
 import { debianImageBytes, placeDebianImage } from '../../lab/debian-guest/image.ts';
 import { debianBootMsMax, debianSpec, labSshKey, sshCommand } from '../../lab/debian-guest/spec.ts';
+import { buildMsMax } from '../../lab/machines/cached-folder.ts';
 import { pollUntil } from '../../lib/poll.ts';
 import { describeWith, missingForLab, missingPrograms } from '../support/lab-needs.ts';
 import { MoveStage, completed } from '../support/move-stage.ts';
-
-const buildMsMax = 1_800_000;
 
 describeWith('the Debian guest', [...missingForLab(), ...missingPrograms('mmdebstrap', 'ssh')], () => {
   let stage: MoveStage;

@@ -9,12 +9,12 @@ import { runCommand } from '../../lab/command.ts';
 import { imageDirectory } from '../../lab/compose.ts';
 import { placeDebianImage } from '../../lab/debian-guest/image.ts';
 import { debianBootMsMax, labSshKey, sshCommand } from '../../lab/debian-guest/spec.ts';
+import { buildMsMax } from '../../lab/machines/cached-folder.ts';
 import { scriptPath } from '../../lib/installation.ts';
 import { retryOnError } from '../../lib/poll.ts';
 import { JoinedCluster } from '../support/joined-cluster.ts';
 import { describeWith, missingForLab, missingPrograms } from '../support/lab-needs.ts';
 
-const buildMsMax = 1_800_000;
 const address = '198.18.1.59';
 
 describeWith('a new cluster', [...missingForLab(), ...missingPrograms('mmdebstrap', 'ssh')], () => {

@@ -5,13 +5,14 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { vmName } from '../../contracts/identity.ts';
 import { placeDebianImage } from '../../lab/debian-guest/image.ts';
 import { debianBootMsMax, debianSpec, labSshKey } from '../../lab/debian-guest/spec.ts';
+import { buildMsMax } from '../../lab/machines/cached-folder.ts';
 import { retryOnError } from '../../lib/poll.ts';
 import { buildSeed } from '../../runners/hypervisor/cloud-init-seed.ts';
 import { describeWith, missingPrograms } from '../support/lab-needs.ts';
 import { diskXml, interfaceXml, LibvirtStage, missingForLibvirt } from '../support/libvirt-stage.ts';
 import { until } from '../support/move-stage.ts';
 
-const [macAddress, buildMsMax] = ['52:54:00:12:34:61', 1_800_000];
+const macAddress = '52:54:00:12:34:61';
 
 describeWith('a protected domain with an agent', [...missingForLibvirt(), ...missingPrograms('mmdebstrap')], () => {
   let site: LibvirtStage;

@@ -7,11 +7,11 @@ import { hostName, vmName } from '../../contracts/identity.ts';
 import { imageDirectory } from '../../lab/compose.ts';
 import { placeDebianImage } from '../../lab/debian-guest/image.ts';
 import { debianBootMsMax, debianSpec, labSshKey } from '../../lab/debian-guest/spec.ts';
+import { buildMsMax } from '../../lab/machines/cached-folder.ts';
 import { describeWith, missingForLab, missingPrograms } from '../support/lab-needs.ts';
 import { MoveStage } from '../support/move-stage.ts';
 import { ProtectStage } from '../support/protect-stage.ts';
 
-const buildMsMax = 1_800_000;
 const [vm, copy] = [vmName('debian'), vmName('copy')];
 const variableName = Buffer.from('NovaCronTest\0', 'utf16le');
 

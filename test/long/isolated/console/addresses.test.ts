@@ -4,9 +4,8 @@ import { expect, it } from 'vitest';
 import { imageDirectory } from '../../../../lab/compose.ts';
 import { placeDebianImage } from '../../../../lab/debian-guest/image.ts';
 import { debianBootMsMax } from '../../../../lab/debian-guest/spec.ts';
+import { buildMsMax } from '../../../../lab/machines/cached-folder.ts';
 import { describePage } from './harness.ts';
-
-const buildMsMax = 1_800_000;
 
 describePage('a Debian guest', {}, (web) => {
   it('is created by mouse, and shows its addresses in the page and the CLI', async () => {
