@@ -6,6 +6,7 @@
  *     fuzzer.ts TARGET FILE SEED SECONDS   one turn; after a crash, FILE has the input
  */
 import { ftruncateSync, openSync, readFileSync, rmSync, writeSync } from 'node:fs';
+import { setImmediate } from 'node:timers/promises';
 import { Random } from '../../lab/sim/random.ts';
 import { outcomeOf, seedsOf, type Parser } from './target.ts';
 import { targets } from './targets/index.ts';
@@ -33,6 +34,8 @@ async function turn(parser: Parser, path: string, seed: number, seconds: number)
     ftruncateSync(file, writeSync(file, input, 0, input.length, 0));
     silence.refresh();
     counts.inputs += 1;
+    // Node frees a zlib stream only in a later tick, which a chain of promises never reaches.
+    await setImmediate();
     const outcome = await outcomeOf(parser, input);
     if (outcome === 'accepted' && !seeds.some((one) => one.equals(input))) counts.accepted += 1;
     const kind = outcome.replace(/"[^"]*"|\/\S*|[^a-z ]/g, '').slice(0, 60);
