@@ -5,7 +5,6 @@
  */
 import { rm } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { Command, CommanderError, Option } from 'commander';
 import { CodedError, failureReport, readFailure } from '../../contracts/failures.ts';
 import { functionFailure } from '../../contracts/functions/function.ts';
@@ -16,6 +15,7 @@ import type { Bytes } from '../../contracts/units.ts';
 import {
   askHost, attachConsole, openConsoleStream, profileMsMax, shutdownFlagName, unclaimedName,
 } from '../../client/host-socket.ts';
+import { finishRunner } from './runner-exit.ts';
 
 /** Where the systemd unit puts the runtime directory. */
 const defaultSocket = '/run/novacron/host.sock';
@@ -64,29 +64,8 @@ async function status({ socket, json }: Options): Promise<void> {
   }
 }
 
-/** Poll interval while waiting for the runner to exit, ms. */
-const pollEveryMs = 500;
-
-function isAlive(pid: number): boolean {
-  try {
-    return process.kill(pid, 0);
-  } catch {
-    return false;
-  }
-}
-
-/** Asks the runner to exit after its open migrations, and waits while naming them. */
 async function finish({ socket, json }: Options): Promise<void> {
-  const look = () => askHost({ socketPath: socket, request: { version: 1, op: 'status' } });
-  const { pid, host } = (await look()).status;
-  await askHost({ socketPath: socket, request: { version: 1, op: 'finish' } });
-  for (let told = ''; isAlive(pid); await sleep(pollEveryMs)) {
-    // While it ends it answers no more, and then the next runner may.
-    const now = await look().catch(() => null);
-    const open = now?.status.pid === pid ? now.status.openMigrations.join(', ') : '';
-    if (open !== '' && open !== told) process.stderr.write(`waiting for migration of ${open}\n`);
-    told = open;
-  }
+  const { host, pid } = await finishRunner(socket, (line) => process.stderr.write(`${line}\n`));
   if (json === true) return printJson('finish', { host, pid });
   process.stdout.write(`the runner of ${host}, pid ${pid}, has exited; its VMs keep running\n`);
 }

@@ -1,5 +1,6 @@
 /** The host's local socket and `novacron-host`, as real processes talk to it. */
 import { execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -156,6 +157,29 @@ describe('novacron-host', () => {
     expect([code, stderr]).toEqual([0, 'waiting for migration of web, db\n']);
     expect(stdout).toBe(`the runner of h1, pid ${ends.pid}, has exited; its VMs keep running\n`);
     expect((await run('status')).stdout).toContain('refuses new migrations, exits after');
+  });
+  it.concurrent.for([
+    { what: 'kills a runner that has closed its socket and stays', script: 'runners/host/main.ts', closes: true, endedBy: 'SIGKILL' },
+    { what: 'leaves a runner that still serves', script: 'runners/host/main.ts', closes: false, endedBy: 'SIGTERM' },
+    { what: 'leaves another program of that pid', script: 'other.ts', closes: true, endedBy: 'SIGTERM' },
+  ])('finish $what', { timeout: 60_000 }, async ({ script, closes, endedBy }, { onTestFinished }) => {
+    const stays = spawn(process.execPath, ['-e', 'setInterval(() => {}, 1000)', script]);
+    onTestFinished(() => void stays.kill());
+    const ended = once(stays, 'exit');
+    const own = await serveLocalApi({
+      socketPath: join(dir, `${stays.pid}.sock`), logger: pino({ level: 'silent' }),
+      operations: {
+        ...operations,
+        status: async () => ({ ...await operations.status(), pid: stays.pid!, openMigrations: [] }),
+        finish: async () => {
+          if (closes) setTimeout(() => void own.close(), 200);
+          if (endedBy === 'SIGTERM') setTimeout(() => stays.kill(), 7_000);
+        },
+      },
+    });
+    const { code, stderr } = await run('--socket', own.socketPath, 'finish');
+    if (!closes) await own.close();
+    expect([code, (await ended)[1], stderr.includes('killing')]).toEqual([0, endedBy, endedBy === 'SIGKILL']);
   });
   it('lists and deletes what is kept of VMs that left', async () => {
     expect((await run('baselines')).stdout)

@@ -11,14 +11,16 @@ import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { sweepScheduleId } from '../../infra/temporal/namespace.ts';
 import { meetGuest } from '../../lab/bench/measure.ts';
 import { connectLabTemporal, servicesOf } from '../../lab/compose.ts';
-import { Lab } from '../../lab/lab.ts';
+import { Lab, keptLogsFolder } from '../../lab/lab.ts';
 import { listLabs, readLabState } from '../../lab/state.ts';
 import { installationRoot, scriptPath, version } from '../../lib/installation.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { until } from '../support/move-stage.ts';
 import { runnableRelease } from '../support/released-source.ts';
 
-const run = promisify(execFile);
+/** Its own limit makes a command that hangs fail with its name and output. */
+const run = (args: string[], env = process.env) => promisify(execFile)(process.execPath, args,
+  { env, timeout: 360_000, killSignal: 'SIGKILL' });
 const purpose = `release-${process.pid}`;
 const patiently = { timeout: 180_000, interval: 1_000 };
 
@@ -29,8 +31,8 @@ describeInLab('a cluster of release 16ff700', () => {
 
   async function novacron(root: string, ...args: string[]) {
     const config = lab === undefined ? {} : { NOVACRON_CONFIG: servicesOf(lab)!.operatorConfigPath };
-    const { stdout } = await run(process.execPath, [join(root, 'cli/main.ts'), ...args, '--json'],
-      { env: { ...process.env, NOVACRON_DEMO: purpose, ...config } });
+    const { stdout } = await run([join(root, 'cli/main.ts'), ...args, '--json'],
+      { ...process.env, NOVACRON_DEMO: purpose, ...config });
     return JSON.parse(stdout.trim().split('\n').at(-1) || '{}');
   }
   const migrate = async (root: string, target: string) =>
@@ -52,7 +54,7 @@ describeInLab('a cluster of release 16ff700', () => {
   }
 
   async function replaceRunner(host: string): Promise<void> {
-    await run(process.execPath, [scriptPath('runners/host/local-cli.ts'),
+    await run([scriptPath('runners/host/local-cli.ts'),
       '--socket', join(lab.directories.runtime, host, 'host.sock'), 'finish']);
     await lab.start(specOf(`host-${host}`, 'runners/host/main.ts'));
   }
@@ -79,6 +81,7 @@ describeInLab('a cluster of release 16ff700', () => {
     ({ bootId } = await guestStatus());
   }, 2_400_000);
   afterAll(async () => {
+    if (keptLogsFolder !== null) lab?.keepLogs(join(keptLogsFolder, lab.id));
     await novacron(release, 'demo', '--down');
     rmSync(release, { recursive: true, force: true });
   });
