@@ -141,8 +141,6 @@ try {
   await awaitAddressesAndMounts(config, logger);
   await run(config, logger);
   logger.info('stopped');
-  // No supervisor kills a worker that has finished by itself, should a handle keep it alive.
-  setTimeout(() => process.exit(), drainMs).unref();
 } catch (error) {
   logger.fatal({ err: error }, 'control worker failed');
   // Open connections would keep the process alive.
