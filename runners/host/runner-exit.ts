@@ -6,9 +6,12 @@ import { askHost, type LocalStatus } from '../../client/host-socket.ts';
 const pollEveryMs = 500;
 /**
  * A runner of 0.1.0 can stay alive after it has stopped serving. systemd then starts no other, so
- * nothing renews the host's leases. A kill is safe at any time: the next runner adopts the VMs.
+ * nothing renews the host's leases. A kill is safe: the next runner adopts the VMs.
  */
 const lingerMsMax = 5_000;
+
+/** Later ones force their exit, and may need longer before that to free a guest's memory. */
+const isOfFirstRelease = ({ checks }: LocalStatus): boolean => !('temporal' in checks);
 
 function signal(pid: number, name: 'SIGKILL' | 0): boolean {
   try {
@@ -32,7 +35,8 @@ export async function finishRunner(
 ): Promise<Pick<LocalStatus, 'host' | 'pid'>> {
   const look = async (): Promise<LocalStatus> =>
     (await askHost({ socketPath, request: { version: 1, op: 'status' } })).status;
-  const { pid, host } = await look();
+  const first = await look();
+  const { pid, host } = first;
   await askHost({ socketPath, request: { version: 1, op: 'finish' } });
   let [told, servedAtMs] = ['', performance.now()];
   for (; signal(pid, 0); await sleep(pollEveryMs)) {
@@ -41,7 +45,7 @@ export async function finishRunner(
     const open = typeof now === 'object' && now.pid === pid ? now.openMigrations.join(', ') : '';
     if (open !== '' && open !== told) tell(`waiting for migration of ${open}`);
     told = open;
-    if (now !== 'closed') servedAtMs = performance.now();
+    if (now !== 'closed' || !isOfFirstRelease(first)) servedAtMs = performance.now();
     if (performance.now() - servedAtMs > lingerMsMax && await isRunner(pid)) {
       tell(`the runner has stopped serving but has not exited; killing pid ${pid}`);
       signal(pid, 'SIGKILL');

@@ -158,11 +158,14 @@ describe('novacron-host', () => {
     expect(stdout).toBe(`the runner of h1, pid ${ends.pid}, has exited; its VMs keep running\n`);
     expect((await run('status')).stdout).toContain('refuses new migrations, exits after');
   });
+  const lingering =
+    { script: 'runners/host/main.ts', checks: { worker: 'ok', ledger: 'ok' }, closes: true, endedBy: 'SIGTERM' };
   it.concurrent.for([
-    { what: 'kills a runner that has closed its socket and stays', script: 'runners/host/main.ts', closes: true, endedBy: 'SIGKILL' },
-    { what: 'leaves a runner that still serves', script: 'runners/host/main.ts', closes: false, endedBy: 'SIGTERM' },
-    { what: 'leaves another program of that pid', script: 'other.ts', closes: true, endedBy: 'SIGTERM' },
-  ])('finish $what', { timeout: 60_000 }, async ({ script, closes, endedBy }, { onTestFinished }) => {
+    { ...lingering, what: 'kills a runner of 0.1.0 that has closed its socket and stays', endedBy: 'SIGKILL' },
+    { ...lingering, what: 'leaves one that still serves', closes: false },
+    { ...lingering, what: 'leaves a later release', checks: { ...lingering.checks, temporal: 'ok' } },
+    { ...lingering, what: 'leaves another program of that pid', script: 'other.ts' },
+  ])('finish $what', { timeout: 60_000 }, async ({ script, checks, closes, endedBy }, { onTestFinished }) => {
     const stays = spawn(process.execPath, ['-e', 'setInterval(() => {}, 1000)', script]);
     onTestFinished(() => void stays.kill());
     const ended = once(stays, 'exit');
@@ -170,7 +173,7 @@ describe('novacron-host', () => {
       socketPath: join(dir, `${stays.pid}.sock`), logger: pino({ level: 'silent' }),
       operations: {
         ...operations,
-        status: async () => ({ ...await operations.status(), pid: stays.pid!, openMigrations: [] }),
+        status: async () => ({ ...await operations.status(), pid: stays.pid!, checks, openMigrations: [] }),
         finish: async () => {
           if (closes) setTimeout(() => void own.close(), 200);
           if (endedBy === 'SIGTERM') setTimeout(() => stays.kill(), 7_000);
