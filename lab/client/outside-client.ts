@@ -107,12 +107,16 @@ export class OutsideClient {
 
   /** Ends the client. */
   async close(): Promise<void> {
-    if (this.#child.exitCode !== null || this.#child.signalCode !== null) return;
+    if (this.#hasEnded) return;
     const ended = new Promise((resolve) => this.#child.once('exit', resolve));
     this.#child.stdin.end();
     const timer = setTimeout(() => this.#child.kill('SIGKILL'), 2_000);
     await ended;
     clearTimeout(timer);
+  }
+
+  get #hasEnded(): boolean {
+    return this.#child.exitCode !== null || this.#child.signalCode !== null;
   }
 
   /** Null when it is ready, else what it said. */
@@ -131,7 +135,7 @@ export class OutsideClient {
   ): Promise<Record<string, unknown>> {
     const id = this.#nextId++;
     const answer = await new Promise<Record<string, unknown> | null>((resolve) => {
-      if (this.#child.exitCode !== null) return resolve(null);
+      if (this.#hasEnded) return resolve(null);
       const timer = setTimeout(() => {
         this.#waiting.delete(id);
         resolve({ error: 'no answer in time' });

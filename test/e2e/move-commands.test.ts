@@ -242,7 +242,7 @@ describeInLab('commands to a move that runs', () => {
     const ends = await Promise.allSettled([endInMidCopy(guest), endAtSwitchover(second)]);
     for (const end of ends) if (end.status === 'rejected') throw end.reason;
     await second.discard();
-  }, 2 * stageMsMax);
+  });
 
   itLong('is reset in the UI in mid-copy: the new run takes the session up', async () => {
     const before = await guest.begin();
