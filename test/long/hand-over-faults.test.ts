@@ -9,32 +9,27 @@ import type { Cell } from '../../lab/faults/cells.ts';
 import type { RunRecord } from '../../lab/faults/run.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 
-const cells: readonly (Cell & { readonly ends: RunRecord['outcome'] })[] = [
-  { victim: 'volume-server', phase: 'source/copy-memory/before', fault: 'sigstop-20s',
-    ends: 'completed' },
-  { victim: 'source-runner', phase: 'source/stop/before', fault: 'cut-data-5s', ends: 'completed' },
-  { victim: 'source-runner', phase: 'source/stop/after', fault: 'sigkill', ends: 'completed' },
-  { victim: 'target-runner', phase: 'source/stop/after', fault: 'sigkill', ends: 'completed' },
-  { victim: 'source-runner', phase: 'source/quiesced/after', fault: 'sigkill', ends: 'completed' },
-  { victim: 'target-runner', phase: 'target/loaded/after', fault: 'sigkill', ends: 'completed' },
-  { victim: 'source-runner', phase: 'source/quiesced/after', fault: 'cut-data-5s',
-    ends: 'completed' },
-  { victim: 'target-vmm', phase: 'memory', fault: 'sigkill', ends: 'completed' },
-  { victim: 'target-vmm', phase: 'source/quiesced/after', fault: 'sigkill', ends: 'completed' },
-  { victim: 'target-vmm', phase: 'target/loaded/after', fault: 'sigkill', ends: 'completed' },
-  { victim: 'target-vmm', phase: 'target/commit/before', fault: 'sigkill', ends: 'completed' },
-  { victim: 'target-vmm', phase: 'source/device-state/before', fault: 'sigkill',
-    ends: 'completed' },
-  { victim: 'source-runner', phase: 'control/prepare/after', fault: 'cut-temporal-60s',
-    ends: 'completed' },
-  { victim: 'source-runner', phase: 'source/copy-disk/before', fault: 'cut-temporal-60s',
-    ends: 'completed' },
-  { victim: 'ledger', phase: 'target/started/before', fault: 'disk-full', ends: 'completed' },
-  { victim: 'source-runner', phase: 'target/declined/after', fault: 'sigkill', ends: 'stayed' },
+const cells: readonly Cell[] = [
+  { victim: 'volume-server', phase: 'source/copy-memory/before', fault: 'sigstop-20s' },
+  { victim: 'source-runner', phase: 'source/stop/before', fault: 'cut-data-5s' },
+  { victim: 'source-runner', phase: 'source/stop/after', fault: 'sigkill' },
+  { victim: 'target-runner', phase: 'source/stop/after', fault: 'sigkill' },
+  { victim: 'source-runner', phase: 'source/quiesced/after', fault: 'sigkill' },
+  { victim: 'target-runner', phase: 'target/loaded/after', fault: 'sigkill' },
+  { victim: 'source-runner', phase: 'source/quiesced/after', fault: 'cut-data-5s' },
+  { victim: 'target-vmm', phase: 'memory', fault: 'sigkill' },
+  { victim: 'target-vmm', phase: 'source/quiesced/after', fault: 'sigkill' },
+  { victim: 'target-vmm', phase: 'target/loaded/after', fault: 'sigkill' },
+  { victim: 'target-vmm', phase: 'target/commit/before', fault: 'sigkill' },
+  { victim: 'target-vmm', phase: 'source/device-state/before', fault: 'sigkill' },
+  { victim: 'source-runner', phase: 'control/prepare/after', fault: 'cut-temporal-60s' },
+  { victim: 'source-runner', phase: 'source/copy-disk/before', fault: 'cut-temporal-60s' },
+  { victim: 'ledger', phase: 'target/started/before', fault: 'disk-full' },
+  { victim: 'source-runner', phase: 'target/declined/after', fault: 'sigkill' },
 ];
 
 describeInLab('a fault in the hand-over', () => {
-  it.each(cells)('$victim $fault at $phase: $ends', async ({ ends, ...cell }) => {
+  it.each(cells)('$victim $fault at $phase: completed', async (cell) => {
     const records: RunRecord[] = [];
     await runCampaign({
       cells: [cell], baselineBytes: 0, keepLogsAt: null, tell: () => undefined,
@@ -45,6 +40,6 @@ describeInLab('a fault in the hand-over', () => {
           + `${record.recoveredMs} ms after the fault`);
       },
     });
-    expect(records).toMatchObject([{ outcome: ends, violations: [], guestVerified: true }]);
+    expect(records).toMatchObject([{ outcome: 'completed', violations: [], guestVerified: true }]);
   });
 });
