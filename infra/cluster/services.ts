@@ -17,6 +17,7 @@ import { publicFileMode, secretFileMode, writeFileAtomically } from '../../lib/a
 import { readConfigFile } from '../../lib/input-file.ts';
 import { installationRoot, scriptPath, version } from '../../lib/installation.ts';
 import { pollUntil } from '../../lib/poll.ts';
+import { signalProcess } from '../../lib/signal.ts';
 import { backupTimer, writeBackupTimer } from './backup/timer.ts';
 import { credentialsDir, writeIfMissing } from './config-files.ts';
 import { ensureDefaultBridge, requireReachable, run, searchPath } from './detect.ts';
@@ -246,9 +247,9 @@ function detached(machine: Machine): Supervisor {
     child.unref();
   };
   const stop = async (service: Service): Promise<void> => {
-    for (const pid of pidsOf(commandOf(service))) process.kill(pid, 'SIGTERM');
+    for (const pid of pidsOf(commandOf(service))) signalProcess(pid, 'SIGTERM');
     if (await pollUntil(() => isStopped(service), { timeoutMs: stopMsMax }) !== null) return;
-    for (const pid of pidsOf(commandOf(service))) process.kill(pid, 'SIGKILL');
+    for (const pid of pidsOf(commandOf(service))) signalProcess(pid, 'SIGKILL');
   };
   const relaunch = (service: Service): Promise<void> => stop(service).then(() => start(service));
   return {

@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { closeSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pollUntil } from '../../lib/poll.ts';
+import { signalProcess } from '../../lib/signal.ts';
 
 /** A lab takes itself down when it is interrupted. */
 const graceMs = 60_000;
@@ -13,15 +14,6 @@ interface ScriptOrder {
   readonly words: readonly string[];
   readonly folder: string;
   readonly signal: AbortSignal;
-}
-
-/** Returns whether the group still has a process. */
-function signalGroup(pid: number, signal: NodeJS.Signals | 0): boolean {
-  try {
-    return process.kill(-pid, signal);
-  } catch {
-    return false;
-  }
 }
 
 /** `exitCode` is null after a signal. No process of the script's group outlives this. */
@@ -38,9 +30,10 @@ export async function runScript(
     if (!signal.aborted) throw error;
   });
   const { exitCode } = child;
-  if (signalGroup(child.pid!, 'SIGINT')) {
-    await pollUntil(() => !signalGroup(child.pid!, 0), { timeoutMs: graceMs, intervalMs: 100 });
-    signalGroup(child.pid!, 'SIGKILL');
+  const group = -child.pid!;
+  if (signalProcess(group, 'SIGINT')) {
+    await pollUntil(() => !signalProcess(group, 0), { timeoutMs: graceMs, intervalMs: 100 });
+    signalProcess(group, 'SIGKILL');
   }
   return { exitCode, output: readFileSync(join(folder, 'stdout.log'), 'utf8') };
 }

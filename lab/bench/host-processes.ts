@@ -1,5 +1,6 @@
 /** Processes of the hosts, told apart by the engine that they belong to. */
 import { readFileSync, readdirSync, readlinkSync, statSync } from 'node:fs';
+import { signalProcess } from '../../lib/signal.ts';
 import type { LabHost } from '../network/plan.ts';
 import { engineVariable } from './engine.ts';
 
@@ -48,11 +49,6 @@ export function isRunner(pid: number): boolean {
 /** Sends a signal to the runners of the hosts. */
 export function signalRunners(hosts: readonly LabHost[], signal: NodeJS.Signals): void {
   for (const pid of pidsIn(new Set(hosts.map(({ namespace }) => linkOf(namespace))))) {
-    if (!isRunner(pid)) continue;
-    try {
-      process.kill(pid, signal);
-    } catch {
-      // It ended between listing and signal.
-    }
+    if (isRunner(pid)) signalProcess(pid, signal);
   }
 }

@@ -2,6 +2,7 @@
 import { readFile } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { askHost, type LocalStatus } from '../../client/host-socket.ts';
+import { signalProcess } from '../../lib/signal.ts';
 
 const pollEveryMs = 500;
 /**
@@ -12,14 +13,6 @@ const lingerMsMax = 5_000;
 
 /** Later ones force their exit, and may need longer before that to free a guest's memory. */
 const isOfFirstRelease = ({ checks }: LocalStatus): boolean => !('temporal' in checks);
-
-function signal(pid: number, name: 'SIGKILL' | 0): boolean {
-  try {
-    return process.kill(pid, name);
-  } catch {
-    return false;
-  }
-}
 
 /** A runner in a container reports a pid that may be another program's here. */
 const isRunner = (pid: number): Promise<boolean> => readFile(`/proc/${pid}/cmdline`, 'utf8')
@@ -39,7 +32,7 @@ export async function finishRunner(
   const { pid, host } = first;
   await askHost({ socketPath, request: { version: 1, op: 'finish' } });
   let [told, servedAtMs] = ['', performance.now()];
-  for (; signal(pid, 0); await sleep(pollEveryMs)) {
+  for (; signalProcess(pid, 0); await sleep(pollEveryMs)) {
     const now = await look().catch((error: Error) => (isSocketClosed(error) ? 'closed' : 'silent'));
     // The next runner may already be answering.
     const open = typeof now === 'object' && now.pid === pid ? now.openMigrations.join(', ') : '';
@@ -48,7 +41,7 @@ export async function finishRunner(
     if (now !== 'closed' || !isOfFirstRelease(first)) servedAtMs = performance.now();
     if (performance.now() - servedAtMs > lingerMsMax && await isRunner(pid)) {
       tell(`the runner has stopped serving but has not exited; killing pid ${pid}`);
-      signal(pid, 'SIGKILL');
+      signalProcess(pid, 'SIGKILL');
       servedAtMs = performance.now();
     }
   }

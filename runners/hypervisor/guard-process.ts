@@ -10,6 +10,7 @@ import { CodedError } from '../../contracts/failures.ts';
 import type { Incarnation } from '../../contracts/identity.ts';
 import { gib, pageSizeBytes } from '../../contracts/units.ts';
 import { pollUntil } from '../../lib/poll.ts';
+import { signalProcess } from '../../lib/signal.ts';
 import { readChecked, readTail } from './durable-file.ts';
 import type { VmIdentity, VmPaths } from './vm-directory.ts';
 
@@ -262,15 +263,6 @@ export async function awaitReaped(
     await pause(pollEveryMs);
   }
   throw new CodedError('vmm/timeout', `VMM ${guard.vmmPid} is not reaped after ${timeoutMs} ms`);
-}
-
-/** Nothing happens when the process is gone. */
-export function signalProcess(pid: number, name: NodeJS.Signals): void {
-  try {
-    process.kill(pid, name);
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'ESRCH') throw error;
-  }
 }
 
 const pause = (ms: number): Promise<void> =>

@@ -10,8 +10,9 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
 import { isIsolatedSegment } from '../../contracts/recovery/restore.ts';
+import { signalProcess } from '../../lib/signal.ts';
 import { readChecked, writeDurably } from './durable-file.ts';
-import { processStartTime, signalProcess } from './guard-process.ts';
+import { processStartTime } from './guard-process.ts';
 import { runProgram } from './run-program.ts';
 import { listVmDirectories, readSpec, vmPaths } from './vm-directory.ts';
 

@@ -6,7 +6,8 @@ import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isIncarnation, isVmName } from '../../contracts/identity.ts';
 import type { Incarnation, VmName } from '../../contracts/identity.ts';
-import { processStartTime, signalProcess } from './guard-process.ts';
+import { signalProcess } from '../../lib/signal.ts';
+import { processStartTime } from './guard-process.ts';
 
 /** A VMM, or the guard that is its parent. */
 export interface VmmProcess {

@@ -11,6 +11,7 @@ import { z } from 'zod';
 import { CodedError } from '../../../contracts/failures.ts';
 import { formatMillis } from '../../../contracts/units.ts';
 import { secretFileMode } from '../../../lib/atomic-file.ts';
+import { signalProcess } from '../../../lib/signal.ts';
 import type { HostConfig } from '../../config.ts';
 import { readChecked, writeDurably } from '../../hypervisor/durable-file.ts';
 
@@ -41,7 +42,7 @@ async function execute(hook: Hook, logPath: string, timeoutMs: number): Promise<
     return `ended with ${code === null ? signal : `exit code ${code}`}`;
   } catch (error) {
     if (child.pid === undefined) return `did not start: ${(error as Error).message}`;
-    process.kill(-child.pid, 'SIGKILL');
+    signalProcess(-child.pid, 'SIGKILL');
     return `was killed after ${formatMillis(timeoutMs)}`;
   }
 }

@@ -11,8 +11,9 @@ import { CodedError } from '../../../contracts/failures.ts';
 import { identityUri, type VmName } from '../../../contracts/identity.ts';
 import { sharedDisks, type VmSpec } from '../../../contracts/runner.ts';
 import { pollUntil } from '../../../lib/poll.ts';
+import { signalProcess } from '../../../lib/signal.ts';
 import { readChecked, writeDurably } from '../durable-file.ts';
-import { processStartTime, signalProcess } from '../guard-process.ts';
+import { processStartTime } from '../guard-process.ts';
 import type { VmPaths } from '../vm-directory.ts';
 
 /** Settings for every link on this host. */

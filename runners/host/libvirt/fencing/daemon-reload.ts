@@ -1,5 +1,6 @@
 /** libvirt's daemon looks for its first `qemu` hook only when it starts, and on SIGHUP. */
 import { readFile, stat } from 'node:fs/promises';
+import { signalProcess } from '../../../../lib/signal.ts';
 
 const pidFiles = ['/run/libvirtd.pid', '/run/virtqemud.pid'];
 
@@ -15,7 +16,7 @@ export async function reloadDaemon(pathOf: (path: string) => string): Promise<vo
     const file = await statOf(pathOf(path));
     for (const [, pid] of locks.filter(([, , inode]) => inode === String(file?.ino))) {
       const own = await statOf(`/proc/${pid}/root${path}`);
-      if (own?.dev === file?.dev && own?.ino === file?.ino) process.kill(Number(pid), 'SIGHUP');
+      if (own?.dev === file?.dev && own?.ino === file?.ino) signalProcess(Number(pid), 'SIGHUP');
     }
   }
 }
