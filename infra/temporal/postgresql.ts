@@ -24,12 +24,16 @@ export async function connectLocally(
   return client;
 }
 
-/** The newest server that has run on this database; null for none. */
-const recordedVersion = (client: Client): Promise<string | null> =>
-  client.query<{ version: string }>('SELECT version FROM novacron_server').then(
-    ({ rows }) => rows[0]?.version ?? null,
+/** Null if the table is empty or missing. */
+const firstValue = (client: Client, column: string, table: string): Promise<string | null> =>
+  client.query<{ value: string }>(`SELECT ${column} AS value FROM ${table} LIMIT 1`).then(
+    ({ rows }) => rows[0]?.value ?? null,
     (error: Error & { code?: string }) =>
       (error.code === undefinedTable ? null : Promise.reject(error)));
+
+/** The newest server that has run on this database; null for none. */
+const recordedVersion = (client: Client): Promise<string | null> =>
+  firstValue(client, 'version', 'novacron_server');
 
 /** One minor version back is allowed too, for a failover in the middle of an upgrade. */
 export function requireNeighbour(recorded: string | null, packaged: string): void {
@@ -48,20 +52,31 @@ export async function checkSchemas(socket: LocalSocket): Promise<void> {
   requireNeighbour(recorded, await packagedVersion());
 }
 
-/** Creates or upgrades both schemas. Temporal's tool continues after an interruption. */
+/** The tool logs every statement, and the reason for a failure last. */
+function toolFailure(database: string, error: Error): CodedError {
+  const lines = error.message.trim().split('\n');
+  return new CodedError('internal', `Temporal's schema tool failed on the database ${database}: ${
+    lines.findLast((line) => line.includes('ERROR')) ?? lines.at(-1)}`, error);
+}
+
+/** Creates or upgrades both schemas. */
 export async function prepareSchemas(
   client: Client, { socketDir, port }: LocalSocket, signal: AbortSignal,
 ): Promise<void> {
   const [recorded, packaged] = [await recordedVersion(client), await packagedVersion()];
   requireNeighbour(recorded, packaged);
   if (recorded === packaged || minorOf(recorded ?? packaged) > minorOf(packaged)) return;
+  // The tool uses no transactions, and cannot repeat an INSERT or a DROP. So an interrupted creation
+  // starts over. That loses nothing: a server's first act is to register a namespace.
+  const isUnused = recorded === null && await firstValue(client, 'name', 'namespaces') === null;
   for (const [schema, database] of Object.entries(temporalDatabases)) {
     const tool = (...args: string[]): Promise<unknown> =>
       promisify(execFile)(temporalFiles.sqlTool, [
         '--plugin', postgresqlPlugin, '--ep', loopback, '--port', String(port), '--db', database,
         '--user', temporalRole, '--connect-attributes', `host=${socketDir}`, ...args,
-      ], { signal, maxBuffer: Infinity });
-    await tool('setup-schema', '--version', '0.0');
+      ], { signal, maxBuffer: Infinity })
+        .catch((error: Error) => Promise.reject(toolFailure(database, error)));
+    await tool('setup-schema', '--version', '0.0', ...isUnused ? ['--overwrite'] : []);
     await tool('update-schema', '--schema-name', `postgresql/v12/${schema}`);
   }
   await client.query(`DROP TABLE IF EXISTS novacron_server;

@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '@temporalio/client';
 import { z } from 'zod';
+import { failureOfError } from '../../../client/failure-of-error.ts';
 import { connectTemporal } from '../../../client/temporal/connection.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import { removeFile, secretFileMode, writeFileAtomically } from '../../../lib/atomic-file.ts';
@@ -86,9 +87,12 @@ async function ask<T>(machine: Machine, use: (client: Client) => Promise<T>): Pr
 async function restartTemporal(machine: Machine, keys: object, report: Report): Promise<number> {
   await editConfig(configPath(machine.layout, 'temporal'),
     Object.entries(keys).map(([key, value]) => ({ key: [key], value })));
-  await supervisorOf(machine).relaunch('temporal');
+  const supervisor = supervisorOf(machine);
+  await supervisor.relaunch('temporal');
   const atMs = Date.now();
-  await waitOut(() => ask(machine, (client) => client.workflow.count()).then(() => null), report);
+  await waitOut(() => ask(machine, (client) => client.workflow.count()).then(() => null,
+    (error: unknown) => `temporal: ${failureOfError(error).detail}. Logs: ${supervisor.logs}`),
+  report);
   return atMs;
 }
 

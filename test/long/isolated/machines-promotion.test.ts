@@ -48,11 +48,18 @@ describeInLab('a cluster of release 0.2.0 that gets three control machines', () 
     token = await createRecords(h1);
     await Promise.all(tier.machines.map((machine) => machine.run(`dpkg --install ${deb}`)));
   }, stepMsMax);
-  beforeEach(() => onTestFailed(async () => {
-    for (const machine of tier.machines.filter(({ isOn }) => isOn)) {
-      await printed(machine, "journalctl --no-pager -n 60 -u 'novacron-*' | cut -c-400");
-    }
-  }));
+  let hasFailed = false;
+  beforeEach(() => {
+    // Each case builds on those before it, and would only wait for its time limit.
+    if (hasFailed) throw new Error('an earlier case has failed');
+    onTestFailed(async () => {
+      hasFailed = true;
+      for (const machine of tier.machines.filter(({ isOn }) => isOn)) {
+        await printed(machine, `systemctl list-units --all --plain --no-legend 'novacron-*.service' | while read -r unit _; do
+          journalctl --no-pager --quiet -n 15 -u "$unit" | cut -c-600; done`);
+      }
+    });
+  });
   afterAll(async () => {
     await client?.close();
     await tier?.lower();
