@@ -1,21 +1,15 @@
 /**
- * Atomic writes of small files, and lock files. A reader sees the old or the new content, never a
- * part, even after a power cut.
+ * Atomic writes of small files. A reader sees the old or the new content, never a part, even after
+ * a power cut.
  */
 import { randomBytes } from 'node:crypto';
 import { mkdir, open, rename, rm, stat, unlink } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
-import { CodedError } from '../contracts/failures.ts';
-import { retryOnError } from './poll.ts';
 
 /** Mode of files that hold keys or tokens: readable by the owner only. */
 export const secretFileMode = 0o600;
 /** Mode of files that everybody on the host may read: certificates, revocations. */
 export const publicFileMode = 0o644;
-
-/** Time to wait for a lock of another process; a holder needs a few milliseconds. */
-const lockWaitMsMax = 5_000;
-const lockRetryMs = 20;
 
 export interface AtomicWrite {
   readonly path: string;
@@ -87,25 +81,4 @@ export async function writeFileAtomically({ owner, ...write }: AtomicWrite): Pro
   // Only a secret file needs its owner, and not every root service may change owners.
   const needsOwner = (write.mode & 0o004) === 0 && uid !== 0 && process.getuid?.() === 0;
   await replaceFile(needsOwner ? { ...write, owner: { uid, gid } } : write);
-}
-
-/**
- * Runs an action while holding the lock file `path`. Throws `input/invalid`, naming the file, when
- * another process holds it for more than 5 s.
- */
-export async function withLockFile<T>(path: string, action: () => Promise<T>): Promise<T> {
-  const isHeld = (error: unknown): boolean => (error as NodeJS.ErrnoException).code === 'EEXIST';
-  const lock = await retryOnError(() => open(path, 'wx', secretFileMode),
-    { timeoutMs: lockWaitMsMax, intervalMs: lockRetryMs, isTransient: isHeld },
-  ).catch((error: unknown) => {
-    if (!isHeld(error)) throw error;
-    throw new CodedError('input/invalid',
-      `${path}: another command holds it; remove the file when none runs`, error);
-  });
-  await lock.close();
-  try {
-    return await action();
-  } finally {
-    await rm(path, { force: true });
-  }
 }

@@ -1,5 +1,5 @@
 /** The embedded Temporal's two databases, in the PostgreSQL of its own machine. */
-import { execFile } from 'node:child_process';
+import { execFile, type ExecFileException } from 'node:child_process';
 import { promisify } from 'node:util';
 import { Client } from 'pg';
 import { CodedError } from '../../contracts/failures.ts';
@@ -53,11 +53,9 @@ export async function checkSchemas(socket: LocalSocket): Promise<void> {
 }
 
 /** The tool logs every statement, and the reason for a failure last. */
-function toolFailure(database: string, error: Error): CodedError {
-  const lines = error.message.trim().split('\n');
-  return new CodedError('internal', `Temporal's schema tool failed on the database ${database}: ${
-    lines.findLast((line) => line.includes('ERROR')) ?? lines.at(-1)}`, error);
-}
+const toolFailure = (database: string, error: ExecFileException): CodedError =>
+  new CodedError('internal', `Temporal's schema tool failed on the database ${database}: ${
+    error.signal ?? error.message.trim().split('\n').at(-1)}`, error);
 
 /** Creates or upgrades both schemas. */
 export async function prepareSchemas(
@@ -66,8 +64,8 @@ export async function prepareSchemas(
   const [recorded, packaged] = [await recordedVersion(client), await packagedVersion()];
   requireNeighbour(recorded, packaged);
   if (recorded === packaged || minorOf(recorded ?? packaged) > minorOf(packaged)) return;
-  // The tool uses no transactions, and cannot repeat an INSERT or a DROP. So an interrupted creation
-  // starts over. That loses nothing: a server's first act is to register a namespace.
+  // The tool uses no transactions, and cannot repeat an INSERT or a DROP. So an interrupted
+  // creation starts over. That loses nothing: a server's first act is to register a namespace.
   const isUnused = recorded === null && await firstValue(client, 'name', 'namespaces') === null;
   for (const [schema, database] of Object.entries(temporalDatabases)) {
     const tool = (...args: string[]): Promise<unknown> =>
@@ -75,7 +73,7 @@ export async function prepareSchemas(
         '--plugin', postgresqlPlugin, '--ep', loopback, '--port', String(port), '--db', database,
         '--user', temporalRole, '--connect-attributes', `host=${socketDir}`, ...args,
       ], { signal, maxBuffer: Infinity })
-        .catch((error: Error) => Promise.reject(toolFailure(database, error)));
+        .catch((error: ExecFileException) => Promise.reject(toolFailure(database, error)));
     await tool('setup-schema', '--version', '0.0', ...isUnused ? ['--overwrite'] : []);
     await tool('update-schema', '--schema-name', `postgresql/v12/${schema}`);
   }

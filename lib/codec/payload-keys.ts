@@ -6,7 +6,8 @@ import { randomBytes } from 'node:crypto';
 import { readFileSync, statSync } from 'node:fs';
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
-import { secretFileMode, withLockFile, writeFileAtomically } from '../atomic-file.ts';
+import { secretFileMode, writeFileAtomically } from '../atomic-file.ts';
+import { withLockFile } from '../lock-file.ts';
 
 /** AES-256. */
 export const payloadKeyBytes = 32;

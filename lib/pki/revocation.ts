@@ -16,7 +16,8 @@ import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
 import { identityUri } from '../../contracts/identity.ts';
 import type { Identity } from '../../contracts/identity.ts';
-import { publicFileMode, withLockFile, writeFileAtomically } from '../atomic-file.ts';
+import { publicFileMode, writeFileAtomically } from '../atomic-file.ts';
+import { withLockFile } from '../lock-file.ts';
 import { readAuthorityKey, signWith } from './authority-key.ts';
 import {
   listCertificates, openAuthority, validDaysMax, type IssuedCertificate,

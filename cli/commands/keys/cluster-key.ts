@@ -9,8 +9,8 @@ import {
 import {
   keyWrapper, wrapperText, type KeyWrapper,
 } from '../../../infra/cluster/backup/key-wrapping.ts';
-import { withLockFile } from '../../../lib/atomic-file.ts';
 import { hasGrown } from '../../../lib/control-plane/machine-list.ts';
+import { withLockFile } from '../../../lib/lock-file.ts';
 import { readCount, type Context } from '../../context.ts';
 import { unaudited } from '../../offer.ts';
 import { done, type CommandResult } from '../../output.ts';

@@ -14,9 +14,11 @@ import type {
 import { replaceFile, secretFileMode } from '../../../lib/atomic-file.ts';
 import type { BackupStore } from '../../../lib/cluster-backup/store.ts';
 import { readMachineList } from '../../../lib/control-plane/machine-list.ts';
+import { readConfigFile } from '../../../lib/input-file.ts';
 import { version as release } from '../../../lib/installation.ts';
 import { lineageOf } from '../../../lib/pki/certificates.ts';
-import { configPath, requireNoOpenRestore } from '../machine.ts';
+import { embeddedConfig } from '../../temporal/embedded-config.ts';
+import { configPath, isPromotionOpen, requireNoOpenRestore } from '../machine.ts';
 import type { Machine } from '../machine.ts';
 import { packBackup, readBackupFile } from './archive.ts';
 import type { Manifest } from './archive.ts';
@@ -184,6 +186,16 @@ async function backUp(run: Run, request: BackupRequest): Promise<TakenBackup> {
 export const operatorBackend = ({ layout }: Pick<Machine, 'layout'>): Backend => connectedBackend(
   { flag: configPath(layout, 'operator'), environment: {}, workingDirectory: '/' });
 
+/** A backup from that time would restore a Temporal that no worker can reach. */
+function requireOpenTemporal({ layout, founder }: Machine): void {
+  if (!isPromotionOpen(layout) || founder?.temporal !== null) return;
+  const { front } =
+    readConfigFile({ path: configPath(layout, 'temporal'), schema: embeddedConfig });
+  if (front !== null) return;
+  throw new CodedError('input/invalid', '`novacron control promote` has closed Temporal; '
+    + 'let it finish, or repeat it if it was interrupted');
+}
+
 /** Throws only if no backup was written. A copy that fails is a warning. */
 export async function takeBackup(
   machine: Machine, report: (line: string) => void, request: BackupRequest = {},
@@ -197,6 +209,7 @@ export async function takeBackup(
   const warn = (line: string): void => void warnings.push(line);
   return withWorkspace(store, (scratch) => {
     requireNoOpenRestore(machine.layout);
+    requireOpenTemporal(machine);
     const controlHosts =
       readMachineList(machine.layout.etc)?.machines.map(({ name }) => name) ?? [];
     return backUp(

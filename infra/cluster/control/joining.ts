@@ -18,6 +18,7 @@ import { credentialsDir, materialOf } from '../config-files.ts';
 import { readDatabaseConfig, readSecrets } from '../database/files.ts';
 import { ownProblem, readDatabaseStates } from '../database/health.ts';
 import { requireDatabasePrograms } from '../database/programs.ts';
+import { run } from '../detect.ts';
 import type { Machine } from '../machine.ts';
 import { placeConfiguration } from '../restore/configuration.ts';
 import { pointHostAt, writeMachine } from '../restore/host-files.ts';
@@ -84,6 +85,8 @@ export const takeControlFiles = (
   await configureMember(layout, entryOf(list, host.name), founders);
   await storeMachineList(layout, list);
   await pointHostAt(machine, null);
+  // The copies are not flushed, and a repeat after a power cut would keep empty ones.
+  await run('sync', '--file-system', layout.etc);
   await writeMachine(machine);
   return machine;
 });

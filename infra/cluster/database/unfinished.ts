@@ -22,8 +22,9 @@ async function setAside({ config, log }: DatabaseService): Promise<void> {
 export async function clearUnfinished(service: DatabaseService): Promise<void> {
   const { config } = service;
   if (membersOf(config).length > 1) {
-    // pg_basebackup writes this file last.
-    if (!existsSync(join(dataDir(config), 'global/pg_control'))) await setAside(service);
+    // pg_basebackup writes pg_control last, and only then flushes. The first start takes the label.
+    const has = (name: string): boolean => existsSync(join(dataDir(config), name));
+    if (!has('global/pg_control') || has('backup_label')) await setAside(service);
     return;
   }
   const { kvs: [entry] = [] } =
