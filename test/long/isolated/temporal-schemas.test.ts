@@ -1,20 +1,18 @@
 /** Temporal's real schema tool on a real PostgreSQL, stopped between two statements. */
-import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Client } from 'pg';
 import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest';
 import { connectLocally, prepareSchemas } from '../../../infra/temporal/postgresql.ts';
 import type { LocalSocket } from '../../../infra/temporal/postgresql.ts';
-import { hasTemporalServer } from '../../../infra/temporal/programs.ts';
 import { temporalDatabases, temporalRole } from '../../../infra/temporal/server-config.ts';
+import { missingForCluster } from '../../cluster/production-servers.ts';
 import { describeWith } from '../../support/lab-needs.ts';
 import { startPostgres } from '../../support/postgres.ts';
 import type { Postgres } from '../../support/postgres.ts';
 
-const missing = [...hasTemporalServer() ? [] : ["Temporal's server"], ...existsSync('/usr/lib/postgresql') ? [] : ['PostgreSQL']];
 const { temporal, visibility } = temporalDatabases;
 
-describeWith("the creation of Temporal's schemas", missing, () => {
+describeWith("the creation of Temporal's schemas", missingForCluster(), () => {
   let postgres: Postgres;
   let socket: LocalSocket;
   async function using<T>(user: string, database: string, work: (client: Client) => Promise<T>): Promise<T> {
