@@ -17,7 +17,7 @@ export interface CommandOptions {
 
 /**
  * Runs a program without a shell and answers its standard output.
- * Throws CodedError `internal` with the last words of its error output when it fails.
+ * Throws CodedError `internal` with its error output when it fails.
  */
 export async function runCommand(
   command: readonly string[], options: CommandOptions = {},
@@ -41,7 +41,7 @@ export async function runCommand(
     child.on('close', (status, signal) => {
       if (status === 0) resolve(output);
       else {
-        const words = complaint.trim().slice(-400) || `exit ${status ?? signal}`;
+        const words = complaint.trim() || `exit ${status ?? signal}`;
         const late = child.killed ? ` did not end in ${timeoutMs / 1_000} s` : '';
         reject(new CodedError('internal', `${command.slice(0, 6).join(' ')}${late}: ${words}`));
       }

@@ -1,6 +1,5 @@
 /** What a release runs. A step is the unit that is resumed, so long work is cut into many. */
 import { globSync } from 'node:fs';
-import { basename } from 'node:path';
 import { victims } from '../../lab/faults/cells.ts';
 import { filesWithLongCases } from './long-cases.ts';
 import type { Line } from './record.ts';
@@ -72,9 +71,9 @@ export const stepOfTest = (file: string): string => file.replaceAll(/^test\/|\.t
 /** These judge deadlines, rates or shares of the CPU, or occupy the whole machine. */
 const testsThatRunAlone = [
   'apparmor', 'bench-peers', 'cpu-share', 'direct-io', 'evacuation', 'failover', 'forecast',
-  'gossip-distance', 'host-failover', 'huge-pages', 'lambda', 'layouts', 'link-use',
-  'lost-connections', 'machines-kvm', 'machines-upgrade-manual', 'migration-series', 'move-eta',
-  'resume', 'rust-ignored', 'scale', 'serverless-control', 'throttle',
+  'gossip-distance', 'host-failover', 'huge-pages', 'incidents/demo', 'lambda', 'layouts',
+  'link-use', 'lost-connections', 'machines-kvm', 'machines-upgrade-manual', 'migration-series',
+  'move-eta', 'resume', 'rust-ignored', 'scale', 'serverless-control', 'throttle',
 ];
 /** It runs unit tests against its mutants. */
 const testOfTests = 'test/long/code-mutants.test.ts';
@@ -85,7 +84,7 @@ function testSteps(root: string): Step[] {
   return [...filesWithLongCases(root), ...whole].map((file) => ({
     name: stepOfTest(file),
     command: `${scriptOfFolder[file.split('/')[1]!] ?? 'test:long'} ${file}`,
-    sharesMachine: !testsThatRunAlone.includes(basename(file, '.test.ts')),
+    sharesMachine: !testsThatRunAlone.some((name) => file.endsWith(`/${name}.test.ts`)),
     ...file !== testOfTests && { testFiles: [file] },
   }));
 }

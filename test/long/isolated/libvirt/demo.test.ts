@@ -1,7 +1,6 @@
 /** The libvirt demo, as a user runs it. */
-import { execFile } from 'node:child_process';
-import { promisify } from 'node:util';
 import { expect, it } from 'vitest';
+import { runCommand } from '../../../../lab/command.ts';
 import { scriptPath } from '../../../../lib/installation.ts';
 import { describeInLab } from '../../../support/lab-needs.ts';
 
@@ -9,10 +8,9 @@ const testMsMax = 1_800_000;
 
 describeInLab('the libvirt scenario', () => {
   it('protects, drills, recovers and fails back a domain', async () => {
-    // Its error keeps the whole output, which alone names a leftover.
-    const { stdout } = await promisify(execFile)(
-      process.execPath, [scriptPath('lab/demo/main.ts'), '--scenario', 'libvirt', '--json'], { timeout: testMsMax });
-    const result = JSON.parse(stdout) as Record<'achievedRpoMs' | 'changedBytes', number>;
+    const result = JSON.parse(await runCommand(
+      [process.execPath, scriptPath('lab/demo/main.ts'), '--scenario', 'libvirt', '--json'], { timeoutMs: testMsMax }),
+    ) as Record<'achievedRpoMs' | 'changedBytes', number>;
     expect(result).toMatchObject({
       outcome: 'completed', drillPassed: true, runningCopiesMax: 1, domainRestartsBeforeLoss: 0, oldCopyRefused: true,
       writesLostBeforePoint: 0, writesLostInFailback: 0, leftovers: 0,
