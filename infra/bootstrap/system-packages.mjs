@@ -99,6 +99,8 @@ export const installSystemPackages = async ({ purpose, log, onLine }) => {
   if (units.length > 0 && existsSync('/run/systemd/system')) {
     await runProgram('systemctl', ['mask', ...units], options);
   }
+  // After an interrupted installation apt refuses to work. A busy dpkg is left to apt's wait.
+  await runProgram('dpkg', ['--configure', '--pending'], options).catch(() => undefined);
   await runProgram('apt-get', [
     ...wait, 'install', '-y', '--no-install-recommends', ...missing,
   ], options);
