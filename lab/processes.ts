@@ -9,6 +9,7 @@ import {
 } from 'node:fs';
 import { CodedError } from '../contracts/failures.ts';
 import { pollUntil } from '../lib/poll.ts';
+import { signalProcess } from '../lib/signal.ts';
 import { raiseProcess } from '../runners/cpu-priority.ts';
 import { isAlive, markOf } from './state.ts';
 import type { ProcessMark } from './state.ts';
@@ -183,13 +184,7 @@ export class LabProcess {
 
 /** Sends a signal to the very process of the mark; false when it is gone. */
 export function sendSignal(mark: ProcessMark, signal: NodeJS.Signals): boolean {
-  if (mark.pid <= 1 || !isAlive(mark)) return false;
-  try {
-    process.kill(mark.pid, signal);
-    return true;
-  } catch {
-    return false;
-  }
+  return mark.pid > 1 && isAlive(mark) && signalProcess(mark.pid, signal);
 }
 
 async function waitUntilGone(marks: readonly ProcessMark[], timeoutMs: number): Promise<boolean> {

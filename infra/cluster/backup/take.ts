@@ -14,12 +14,11 @@ import type {
 import { replaceFile, secretFileMode } from '../../../lib/atomic-file.ts';
 import type { BackupStore } from '../../../lib/cluster-backup/store.ts';
 import { readMachineList } from '../../../lib/control-plane/machine-list.ts';
-import { readConfigFile } from '../../../lib/input-file.ts';
 import { version as release } from '../../../lib/installation.ts';
 import { lineageOf } from '../../../lib/pki/certificates.ts';
-import { embeddedConfig } from '../../temporal/embedded-config.ts';
 import { configPath, isPromotionOpen, requireNoOpenRestore } from '../machine.ts';
 import type { Machine } from '../machine.ts';
+import { temporalConfig } from '../temporal-config.ts';
 import { packBackup, readBackupFile } from './archive.ts';
 import type { Manifest } from './archive.ts';
 import { clusterKeyId, clusterKeyPath, ensureClusterKey } from './cluster-key.ts';
@@ -187,11 +186,9 @@ export const operatorBackend = ({ layout }: Pick<Machine, 'layout'>): Backend =>
   { flag: configPath(layout, 'operator'), environment: {}, workingDirectory: '/' });
 
 /** A backup from that time would restore a Temporal that no worker can reach. */
-function requireOpenTemporal({ layout, founder }: Machine): void {
-  if (!isPromotionOpen(layout) || founder?.temporal !== null) return;
-  const { front } =
-    readConfigFile({ path: configPath(layout, 'temporal'), schema: embeddedConfig });
-  if (front !== null) return;
+function requireOpenTemporal(machine: Machine): void {
+  if (!isPromotionOpen(machine.layout) || machine.founder?.temporal !== null) return;
+  if (temporalConfig(machine).front !== null) return;
   throw new CodedError('input/invalid', '`novacron control promote` has closed Temporal; '
     + 'let it finish, or repeat it if it was interrupted');
 }

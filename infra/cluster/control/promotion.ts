@@ -12,8 +12,6 @@ import { connectTemporal } from '../../../client/temporal/connection.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import { removeFile, secretFileMode, writeFileAtomically } from '../../../lib/atomic-file.ts';
 import { readConfigFile } from '../../../lib/input-file.ts';
-import { embeddedConfig } from '../../temporal/embedded-config.ts';
-import type { EmbeddedConfig } from '../../temporal/embedded-config.ts';
 import { loopback } from '../../temporal/server-config.ts';
 import { awaitDatabaseCopies } from '../backup/database-copies.ts';
 import { readDefinitions, restoreDefinitions } from '../backup/definitions.ts';
@@ -29,6 +27,7 @@ import type { Machine } from '../machine.ts';
 import { awaitServices } from '../readiness.ts';
 import { writeMachine } from '../restore/host-files.ts';
 import { servicesOf, supervisorOf } from '../services.ts';
+import { temporalConfig } from '../temporal-config.ts';
 import { lockUpgrades, upgradeMachine } from '../upgrade/upgrade.ts';
 import { waitOut } from './members.ts';
 import type { Report } from './members.ts';
@@ -65,9 +64,6 @@ export interface Promotion {
   /** Null with an outside Temporal, which keeps its histories. */
   readonly historiesDir: string | null;
 }
-
-const temporalConfig = ({ layout }: Machine): EmbeddedConfig =>
-  readConfigFile({ path: configPath(layout, 'temporal'), schema: embeddedConfig });
 
 const savedPath = ({ layout }: Machine, name: string): string =>
   join(localStore(layout).directory, 'before-promotion', name);

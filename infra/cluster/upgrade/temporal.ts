@@ -2,13 +2,12 @@
 import { readFileSync, readdirSync } from 'node:fs';
 import { basename } from 'node:path';
 import { failureOfError } from '../../../client/failure-of-error.ts';
-import { readConfigFile } from '../../../lib/input-file.ts';
 import { checkDatabase } from '../../temporal/database.ts';
-import { embeddedConfig } from '../../temporal/embedded-config.ts';
 import { checkSchemas } from '../../temporal/postgresql.ts';
 import { readTemporalTarget } from '../../temporal/preparation.ts';
 import { run } from '../detect.ts';
 import { configPath } from '../machine.ts';
+import { temporalConfig } from '../temporal-config.ts';
 import { prepareTemporal } from '../temporal-setup.ts';
 import { askTemporal } from './clients.ts';
 import { refusal, restartStep, type Planner, type Step, type Upgrade } from './step.ts';
@@ -47,9 +46,7 @@ function refuse(error: unknown): never {
 }
 
 async function checkEmbedded(upgrade: Upgrade): Promise<string> {
-  const path = configPath(upgrade.machine.layout, 'temporal');
-  const { temporalPath, databasePath, postgresql } =
-    readConfigFile({ path, schema: embeddedConfig });
+  const { temporalPath, databasePath, postgresql } = temporalConfig(upgrade.machine);
   if (postgresql !== undefined) {
     await checkSchemas(postgresql).catch(refuse);
     return 'restart Temporal; it upgrades its schemas when it first runs beside the primary';
