@@ -9,6 +9,7 @@ import { openOutsideBrowser, signIn } from '../../../lab/machines/temporal-ui.ts
 import {
   createRecords, joinAsControl, missingRecords, outageMs, placeFiles, whenComplete,
 } from '../../../lab/scenarios/control-loss/cluster.ts';
+import { stopAtFirstFailure } from '../../support/dependent-cases.ts';
 import { describeWith } from '../../support/lab-needs.ts';
 import { missingForMachines } from '../../support/machines-demo.ts';
 import { printed } from '../../support/released-machines.ts';
@@ -45,6 +46,7 @@ describeWith('the loss of control machines under VMs with automatic failover', m
       name: 'root', format: 'raw', sizeBytes: Number(await h4.run(`stat -c %s /srv/${name}`)), sourceImage: null,
       volume: { kind: 'shared', name, server: { name: 'store', address: h4.address, port: 7500 } } }] }));
 
+  stopAtFirstFailure();
   beforeAll(async () => {
     tier = await FastTier.raise({ machineCount: 4 });
     [h1, h2, h3, h4] = [tier.machine(1), tier.machine(2), tier.machine(3), tier.machine(4)];

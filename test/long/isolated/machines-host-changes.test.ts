@@ -9,6 +9,7 @@ import { ProcessClock } from '../../../lab/faults/inject/clocks.ts';
 import { FastTier } from '../../../lab/machines/fast-tier.ts';
 import type { Machine } from '../../../lab/machines/machine.ts';
 import { tapName } from '../../../runners/hypervisor/tap.ts';
+import { stopAtFirstFailure } from '../../support/dependent-cases.ts';
 import { describeWith, missingForLab } from '../../support/lab-needs.ts';
 
 const patiently = { timeout: 90_000, interval: 500 };
@@ -49,6 +50,7 @@ describeWith('a host that changes under its runner', missingForLab(), () => {
     replication: { newestPoint: { capturedAtMs: number } | null }[];
   }>('status')).replication[0]?.newestPoint?.capturedAtMs ?? NaN;
 
+  stopAtFirstFailure();
   beforeAll(async () => {
     tier = await FastTier.raise({ machineCount: 2, shared: ['/mnt/backups'] });
     [h1, h2] = [tier.machine(1), tier.machine(2)];

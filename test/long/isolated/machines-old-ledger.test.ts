@@ -3,6 +3,7 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { OutsideClient } from '../../../lab/client/outside-client.ts';
 import { FastTier } from '../../../lab/machines/fast-tier.ts';
 import type { Machine } from '../../../lab/machines/machine.ts';
+import { stopAtFirstFailure } from '../../support/dependent-cases.ts';
 import { describeWith, missingForLab } from '../../support/lab-needs.ts';
 
 const patiently = { timeout: 120_000, interval: 1_000 };
@@ -24,6 +25,7 @@ describeWith('a ledger that goes back in time', missingForLab(), () => {
   const replaceLedger = (script: string) => h1.run(`systemctl stop novacron-ledger
     find ${stateDir}/ -mindepth 1 -delete; ${script}; systemctl start novacron-ledger`);
 
+  stopAtFirstFailure();
   beforeAll(async () => {
     tier = await FastTier.raise({ machineCount: 2 });
     [h1, h2] = [tier.machine(1), tier.machine(2)];

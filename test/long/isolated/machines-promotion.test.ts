@@ -7,6 +7,7 @@ import type { Machine } from '../../../lab/machines/machine.ts';
 import {
   create, createRecords, joinAsControl, missingRecords, outageMs, placeFiles, whenComplete,
 } from '../../../lab/scenarios/control-loss/cluster.ts';
+import { stopAtFirstFailure } from '../../support/dependent-cases.ts';
 import { describeInLab } from '../../support/lab-needs.ts';
 import { formReleasedCluster, printed } from '../../support/released-machines.ts';
 
@@ -48,12 +49,9 @@ describeInLab('a cluster of release 0.2.0 that gets three control machines', () 
     token = await createRecords(h1);
     await Promise.all(tier.machines.map((machine) => machine.run(`dpkg --install ${deb}`)));
   }, stepMsMax);
-  let hasFailed = false;
+  stopAtFirstFailure();
   beforeEach(() => {
-    // Each case builds on those before it, and would only wait for its time limit.
-    if (hasFailed) throw new Error('an earlier case has failed');
     onTestFailed(async () => {
-      hasFailed = true;
       for (const machine of tier.machines.filter(({ isOn }) => isOn)) {
         await printed(machine, `systemctl list-units --all --plain --no-legend 'novacron-*.service' | while read -r unit _; do
           journalctl --no-pager --quiet -n 15 -u "$unit" | cut -c-600; done`);

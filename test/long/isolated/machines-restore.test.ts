@@ -5,6 +5,7 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { OutsideClient } from '../../../lab/client/outside-client.ts';
 import { FastTier } from '../../../lab/machines/fast-tier.ts';
 import type { Machine } from '../../../lab/machines/machine.ts';
+import { stopAtFirstFailure } from '../../support/dependent-cases.ts';
 import { describeInLab } from '../../support/lab-needs.ts';
 
 const stepMsMax = 1_200_000;
@@ -26,6 +27,7 @@ describeInLab('the loss of the first machine', () => {
   const rightOwners = { web: 'running on h2', moved: 'running on h3', fresh: 'running on h3' };
   const withToken = (first: Machine, path: string) => first.run(`curl -s -H "Authorization: Bearer $(cat)" http://127.0.0.1:7480${path}`, secret);
 
+  stopAtFirstFailure();
   beforeAll(async () => {
     tier = await FastTier.raise({ machineCount: 4, shared: ['/mnt/backups'] });
     [h1, h2, h3, h4] = [tier.machine(1), tier.machine(2), tier.machine(3), tier.machine(4)];

@@ -5,6 +5,7 @@ import type { LedgerGroupView } from '../../../contracts/ledger-group.ts';
 import { FastTier } from '../../../lab/machines/fast-tier.ts';
 import type { Machine } from '../../../lab/machines/machine.ts';
 import { version } from '../../../lib/installation.ts';
+import { stopAtFirstFailure } from '../../support/dependent-cases.ts';
 import { describeInLab } from '../../support/lab-needs.ts';
 import { formReleasedCluster, printed, serviceReleases } from '../../support/released-machines.ts';
 
@@ -54,6 +55,7 @@ describeInLab('a replicated ledger of release 0.2.0', () => {
       ${startThird}; novacron services start; novacron group members 1,2,3`);
   }
 
+  stopAtFirstFailure();
   beforeAll(async () => {
     tier = await FastTier.raise({ machineCount: 2, system: 'bare' });
     [h1, h2] = [tier.machine(1), tier.machine(2)];

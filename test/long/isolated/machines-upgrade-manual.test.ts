@@ -9,6 +9,7 @@ import { upgradeCommands } from '../../../lab/scenarios/machines/manual.ts';
 import { offerDeb, readersMachines } from '../../../lab/scenarios/machines/reader.ts';
 import { version } from '../../../lib/installation.ts';
 import { attempt, succeed } from '../../support/integration-tools.ts';
+import { stopAtFirstFailure } from '../../support/dependent-cases.ts';
 import { describeInLab } from '../../support/lab-needs.ts';
 import { allowBackups, formReleasedCluster, printed, serviceReleases } from '../../support/released-machines.ts';
 import { buildReleasedSdk } from '../../support/released-sdks.ts';
@@ -50,6 +51,7 @@ describeInLab('a cluster of release 0.2.0, upgraded as the manual says', () => {
     node_modules/.bin/node --input-type=module`, digestScript));
   const vmms = () => [...tier.vmmsOf(h1, 'db'), ...tier.vmmsOf(tier.machine(2), 'web')];
 
+  stopAtFirstFailure();
   beforeAll(async () => {
     release = unpackRelease('deeae5f1');
     tier = await FastTier.raise(readersMachines);

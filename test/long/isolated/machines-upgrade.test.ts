@@ -6,6 +6,7 @@ import { FastTier } from '../../../lab/machines/fast-tier.ts';
 import type { Machine } from '../../../lab/machines/machine.ts';
 import { version } from '../../../lib/installation.ts';
 import { expectGraphsAndEmail } from '../../support/installed-monitoring.ts';
+import { stopAtFirstFailure } from '../../support/dependent-cases.ts';
 import { describeInLab } from '../../support/lab-needs.ts';
 import { allowBackups, formReleasedCluster, printed, serviceReleases } from '../../support/released-machines.ts';
 import { asUser, expectNoPortForScope, expectNoPortForUid, reached, uidOf } from '../../support/vm-reach.ts';
@@ -49,6 +50,7 @@ describeInLab('a cluster of release 0.2.0 under systemd', () => {
   const scheduleNames = async (): Promise<string[]> =>
     (await h1.novacron<{ schedules: { name: string }[] }>('schedule list')).schedules.map(({ name }) => name).sort();
 
+  stopAtFirstFailure();
   beforeAll(async () => {
     tier = await FastTier.raise({ machineCount: 2, system: 'bare', shared: ['/mnt/backups'] });
     [h1, h2] = [tier.machine(1), tier.machine(2)];
