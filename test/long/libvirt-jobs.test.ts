@@ -12,6 +12,7 @@ import { scriptPath } from '../../lib/installation.ts';
 import { endLeftJob, openBackupJob, type JobOrder, type JobPlace } from '../../runners/host/libvirt/backup-job.ts';
 import { Checkpoints } from '../../runners/host/libvirt/checkpoints.ts';
 import { observeDomain, type DomainDisk } from '../../runners/host/libvirt/domain-view.ts';
+import { removeCrashedJobs } from '../../runners/host/libvirt/process-directories.ts';
 import { Libvirt } from '../../runners/host/libvirt/virsh.ts';
 import { QmpClient } from '../../runners/hypervisor/qmp/client.ts';
 import { describeWith } from '../support/lab-needs.ts';
@@ -62,6 +63,20 @@ describeWith("a domain's backup job", missingForLibvirt(), () => {
     await host?.end();
     await runCommand(['umount', '--lazy', scratch]);
     rmSync(dir, { recursive: true, force: true });
+  });
+
+  it('is told from the jobs that a crash of the host has left, whose files are removed', async () => {
+    const [job, own] = [await openBackupJob(place, order()), place.libvirt.path(place.process.directory)];
+    const files = ourFiles();
+    // A shorter and a longer name with the same ID, and an ID that is not in use.
+    const stale = [own.slice(0, -1), `${own}2`, own.replace(/domain-\d+-/, 'domain-99-')];
+    for (const path of stale) await runCommand(['cp', '-a', own, path]);
+    expect((await observeDomain(place.libvirt, uuid))?.process?.directory).toBe(place.process.directory);
+    await removeCrashedJobs(place.libvirt);
+    expect(files).toEqual(['novacron.sda', 'novacron.sock']);
+    expect(ourFiles()).toEqual(files);
+    for (const path of stale) expect(readdirSync(path)).toEqual(readdirSync(own).filter((name) => !files.includes(name)));
+    expect(await job.close()).toBe('intact');
   });
 
   it("fails the guest's write if its scratch file has no space reserved, and that disk is full", async () => {

@@ -1,5 +1,5 @@
 /** A domain as libvirt shows it at one moment, with the disks that go into its points. */
-import { open, readdir, stat } from 'node:fs/promises';
+import { open, stat } from 'node:fs/promises';
 import { readLibvirt } from '../../../client/vm-import/readers/libvirt.ts';
 import type { Part } from '../../../client/vm-import/readers/part.ts';
 import { parseXml } from '../../../client/vm-import/readers/xml.ts';
@@ -7,9 +7,9 @@ import { CodedError } from '../../../contracts/failures.ts';
 import type { Tracking } from '../../../contracts/libvirt/plan.ts';
 import type { LibvirtResidence } from '../../../contracts/libvirt/residence.ts';
 import { limits } from '../../../contracts/limits.ts';
+import { processDirectory } from './process-directories.ts';
 import { isRefusal, stateOf, unknownDomain, type DomainState, type Libvirt } from './virsh.ts';
 
-const domainsDirectory = '/var/lib/libvirt/qemu';
 const sectorBytes = 512;
 
 export interface DomainDisk {
@@ -132,12 +132,7 @@ async function processOf(libvirt: Libvirt, domain: Part, jobInfo: string) {
   const number = domain.peek('@id');
   if (number === undefined) return null;
   if (jobInfo === '') throw startsOrStops();
-  const prefix = `domain-${number}-`;
-  // libvirt shortens the name, and a crash of the host leaves the directories of other domains.
-  const names = (await readdir(libvirt.path(domainsDirectory)))
-    .filter((one) => one.startsWith(prefix));
-  const name = names.find((one) => domain.peek('name')?.startsWith(one.slice(prefix.length)));
-  const directory = `${domainsDirectory}/${name ?? names[0] ?? prefix}`;
+  const directory = await processDirectory(libvirt, number, domain.peek('name') ?? '');
   const { ino, mtimeNs } = await stat(libvirt.path(`${directory}/monitor.sock`), { bigint: true })
     .catch(() => { throw startsOrStops(); });
   const blockJob = domain.descendants('mirror').length > 0 ? 'block copy or commit' : null;

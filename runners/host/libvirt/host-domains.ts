@@ -13,6 +13,7 @@ import { Checkpoints, removeStoredBitmaps } from './checkpoints.ts';
 import { planDomains } from './domain-plans.ts';
 import { DomainReplicator } from './domain-replicator.ts';
 import { observeDomain } from './domain-view.ts';
+import { removeCrashedJobs } from './process-directories.ts';
 import { readTracking, trackingPath } from './tracking-record.ts';
 import { domainDirectory, Libvirt } from './virsh.ts';
 
@@ -58,6 +59,7 @@ export class HostDomains {
   readonly #followed = new Map<VmName, Followed>();
   #fence: DomainFence | null = null;
   #timer: NodeJS.Timeout | null = null;
+  #isSwept = false;
 
   constructor(options: DomainOptions) {
     this.#options = options;
@@ -151,6 +153,7 @@ export class HostDomains {
     for (const { vm, libvirt } of entries) if (libvirt?.host === host) this.#follow(vm);
     if (entries.length + this.#followed.size === 0) return;
     const active = new Set((await this.libvirt.domains('active')).map(({ uuid }) => uuid));
+    await this.#sweepOnce();
     for (const [vm, followed] of this.#followed) {
       const { libvirt } = entries.find((entry) => entry.vm === vm) ?? {};
       if (libvirt?.host === host) this.#noteState(followed, active.has(libvirt.uuid));
@@ -163,6 +166,13 @@ export class HostDomains {
       if (entry.libvirt?.host === host || !active.has(entry.libvirt?.uuid ?? '')) continue;
       await this.#claim(entry).catch(this.#warn(entry.vm, 'claiming an arrived domain failed'));
     }
+  }
+
+  async #sweepOnce(): Promise<void> {
+    if (this.#isSwept) return;
+    this.#isSwept = true;
+    await removeCrashedJobs(this.libvirt).catch((error: unknown) => this.#options.log.warn(
+      { error: String(error) }, 'scratch files from before a crash stay until the next start'));
   }
 
   #warn(vm: VmName, message: string): (error: unknown) => void {

@@ -252,6 +252,11 @@ describeWith('a domain of another site', missingForLab(), () => {
     await succeed(main, 'protect --libvirt db --to backups');
     await main.run('systemctl stop novacron-runner');
     await write(main, 2);
+    // The power fails while a job is open.
+    await main.run(`until virsh domjobinfo db | grep -q None; do sleep 1; done; home=$(echo /var/lib/libvirt/qemu/domain-*-db)
+      echo "<domainbackup mode='pull'><server transport='unix' socket='$home/novacron.sock'/><disks>
+        <disk name='vda' type='file'><scratch file='$home/novacron.vda'/></disk></disks></domainbackup>" >job.xml
+      virsh backup-begin db job.xml`);
     await main.cutPower();
     await expect.poll(() => standby.novacron('recover plan.json --fence "it is off" --yes'), patiently)
       .toMatchObject({ ok: true });
@@ -259,6 +264,7 @@ describeWith('a domain of another site', missingForLab(), () => {
     await expect.poll(() => guardState(main), patiently).toBe('saved');
     expect(await main.run('grep -c "starting up libvirt" /var/log/libvirt/qemu/db.log')).toBe('1\n');
     expect(await salvaged(main)).toBe(true);
+    await expect.poll(() => main.run("find /var/lib/libvirt -name 'novacron*'"), patiently).toBe('');
     await succeed(standby, 'handover plan.json --grace 0');
     expect(await recover(main, 'db')).toMatchObject({ fencing: 'planned', libvirt: { uuid } });
     expect([await state(main), await holds(main, 1)]).toEqual(['running', true]);
