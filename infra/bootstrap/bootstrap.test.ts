@@ -1,13 +1,14 @@
 import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { describeWith, missingPrograms, missingRoot } from '../../test/support/lab-needs.ts';
 import { checkDigest } from './checksum.mjs';
 import { runProgram } from './process.mjs';
 import { checkKernel, isAtLeast, parseVersion } from './requirements.mjs';
 import { Stamps, digestOf, takeLock } from './stamps.mjs';
 import { stepsFor } from './steps.mjs';
-import { systemPackages } from './system-packages.mjs';
+import { installSystemPackages, systemPackages } from './system-packages.mjs';
 
 let folder = '';
 beforeAll(() => { folder = mkdtempSync(join(tmpdir(), 'novacron-bootstrap-')); });
@@ -136,4 +137,17 @@ it.each([
   const names = steps.map((step) => step.name);
   expect(names).toContain(name);
   expect(names.slice(0, names.indexOf(name))).toEqual(expect.arrayContaining(steps[names.indexOf(name)]!.after));
+});
+
+describeWith('system packages', [...missingRoot(), ...missingPrograms('dpkg')], () => {
+  it('are installed after an interrupted dpkg', async () => {
+    const admin = join(folder, 'dpkg');
+    mkdirSync(join(admin, 'updates'), { recursive: true });
+    for (const file of ['status', 'updates/0000']) writeFileSync(join(admin, file), '');
+    // Like apt, it refuses to install while dpkg's journal has an entry.
+    writeFileSync(join(folder, 'apt-get'), `#!/bin/sh\n[ $3 = update ] || [ ! -e ${admin}/updates/0000 ]\n`, { mode: 0o755 });
+    onTestFinished(() => void vi.unstubAllEnvs());
+    vi.stubEnv('DPKG_ADMINDIR', admin).stubEnv('PATH', `${folder}:${process.env['PATH']}`);
+    expect(await installSystemPackages({ purpose: 'package', log: undefined, onLine: undefined })).toMatch(/^done/);
+  });
 });
