@@ -147,7 +147,8 @@ describeWith('system packages', [...missingRoot(), ...missingPrograms('dpkg')], 
     // Like apt, it refuses to install while dpkg's journal has an entry.
     writeFileSync(join(folder, 'apt-get'), `#!/bin/sh\n[ $3 = update ] || [ ! -e ${admin}/updates/0000 ]\n`, { mode: 0o755 });
     onTestFinished(() => void vi.unstubAllEnvs());
-    vi.stubEnv('DPKG_ADMINDIR', admin).stubEnv('PATH', `${folder}:${process.env['PATH']}`);
-    expect(await installSystemPackages({ purpose: 'package', log: undefined, onLine: undefined })).toMatch(/^done/);
+    vi.stubEnv('DPKG_ADMINDIR', admin);
+    const env = { ...process.env, PATH: `${folder}:${process.env['PATH']}:/usr/sbin:/sbin` };
+    expect(await installSystemPackages({ purpose: 'package', env, log: undefined, onLine: undefined })).toMatch(/^done/);
   });
 });

@@ -73,7 +73,7 @@ const missingOf = (packages) => {
 };
 
 /** Installs what is missing; returns 'cached' when nothing is. */
-export const installSystemPackages = async ({ purpose, log, onLine }) => {
+export const installSystemPackages = async ({ purpose, env: inherited, log, onLine }) => {
   const { id, version } = distribution();
   const missing = missingOf(systemPackages(purpose));
   if (missing.length === 0) return 'cached';
@@ -88,7 +88,7 @@ export const installSystemPackages = async ({ purpose, log, onLine }) => {
       `system packages are missing; run: sudo sh -c 'apt-get update && ${line}'`);
   }
   const env = {
-    ...process.env, DEBIAN_FRONTEND: 'noninteractive',
+    ...inherited, DEBIAN_FRONTEND: 'noninteractive',
     // A test machine's own Redis and PostgreSQL are not wanted: only the programs are.
     RUNLEVEL: '1',
   };
@@ -101,8 +101,8 @@ export const installSystemPackages = async ({ purpose, log, onLine }) => {
   }
   // After an interrupted installation apt refuses to work. A busy dpkg is left to apt's wait.
   await runProgram('dpkg', ['--configure', '--pending'], options).catch(() => undefined);
-  await runProgram('apt-get', [
-    ...wait, 'install', '-y', '--no-install-recommends', ...missing,
-  ], options);
+  const install = [...wait, 'install', '-y', '--no-install-recommends'];
+  await runProgram('apt-get', [...install, '--fix-broken', '--no-remove'], options);
+  await runProgram('apt-get', [...install, ...missing], options);
   return supported[id].includes(version) ? 'done' : `done (${id} ${version} was never tried)`;
 };
