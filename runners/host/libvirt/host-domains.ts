@@ -59,7 +59,7 @@ export class HostDomains {
   readonly #followed = new Map<VmName, Followed>();
   #fence: DomainFence | null = null;
   #timer: NodeJS.Timeout | null = null;
-  #isSwept = false;
+  #sweepAtMs = 0;
 
   constructor(options: DomainOptions) {
     this.#options = options;
@@ -153,7 +153,7 @@ export class HostDomains {
     for (const { vm, libvirt } of entries) if (libvirt?.host === host) this.#follow(vm);
     if (entries.length + this.#followed.size === 0) return;
     const active = new Set((await this.libvirt.domains('active')).map(({ uuid }) => uuid));
-    await this.#sweepOnce();
+    await this.#sweep();
     for (const [vm, followed] of this.#followed) {
       const { libvirt } = entries.find((entry) => entry.vm === vm) ?? {};
       if (libvirt?.host === host) this.#noteState(followed, active.has(libvirt.uuid));
@@ -168,11 +168,15 @@ export class HostDomains {
     }
   }
 
-  async #sweepOnce(): Promise<void> {
-    if (this.#isSwept) return;
-    this.#isSwept = true;
-    await removeCrashedJobs(this.libvirt).catch((error: unknown) => this.#options.log.warn(
-      { error: String(error) }, 'scratch files from before a crash stay until the next start'));
+  async #sweep(): Promise<void> {
+    if (performance.now() < this.#sweepAtMs) return;
+    try {
+      await removeCrashedJobs(this.libvirt);
+      this.#sweepAtMs = Infinity;
+    } catch (error) {
+      this.#sweepAtMs = performance.now() + recheckEveryMs;
+      this.#options.log.warn({ error: String(error) }, 'scratch files of a crash are left for now');
+    }
   }
 
   #warn(vm: VmName, message: string): (error: unknown) => void {
