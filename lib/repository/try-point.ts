@@ -32,9 +32,11 @@ export const damageOf = (store: Repository, point: PointId): Promise<CodedError 
     throw error;
   });
 
+export const triedFilesPrefix = '.point-';
+
 /** Reads the files without which the point cannot boot, by way of a folder in `parent`. */
 export async function trySideFiles(reader: PointReader, parent: string): Promise<void> {
-  const folder = await mkdtemp(join(parent, '.point-'));
+  const folder = await mkdtemp(join(parent, triedFilesPrefix));
   try {
     for (const name of Object.keys(reader.point.files)) {
       await reader.saveFile({ name, path: join(folder, 'file') });

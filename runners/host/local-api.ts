@@ -201,17 +201,18 @@ export function consoleServer(operations: () => ConsoleOperations | null, log: L
   };
 }
 
-/**
- * Opens the socket, 0600. A stale one of a dead runner is replaced; a live one is `internal`: two
- * runners on one runtime directory would fight over the same VMs.
- */
+/** Two runners on one runtime directory would fight over the same VMs. Failure: internal. */
+export async function requireNoRunner(socketPath: string): Promise<void> {
+  if (!await isAlive(socketPath)) return;
+  throw new CodedError('internal', `${socketPath}: another runner answers there; stop it first`);
+}
+
+/** Opens the socket, 0600. A stale one of a dead runner is replaced. */
 export async function serveLocalApi({ socketPath, operations, logger }: {
   readonly socketPath: string; readonly operations: LocalHostOperations; readonly logger: Logger;
 }): Promise<LocalApi> {
   await mkdir(dirname(socketPath), { recursive: true, mode: 0o755 });
-  if (await isAlive(socketPath)) {
-    throw new CodedError('internal', `${socketPath}: another runner answers there`);
-  }
+  await requireNoRunner(socketPath);
   const server = createServer((socket) =>
     serve(socket, logger, (request) => perform({ socket, request, operations })));
   const { close } = await listenPrivately(server, { socketPath, connectionCountMax });

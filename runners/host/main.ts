@@ -23,11 +23,12 @@ import { HostHealth } from './health/host-health.ts';
 import { StatusReporter } from './health/status-reporter.ts';
 import { HostRunner } from './host-runner.ts';
 import { answerRead } from './host-reads.ts';
+import { requireNoRunner } from './local-api.ts';
 import { launchChosenBuild } from './rollout/runner-builds.ts';
 import { joinEvent, joinOrLeave, sendHeartbeat } from './startup/membership.ts';
 import { openContext } from './startup/open-context.ts';
 import {
-  drainMs, openWorker, operationsOf, serveLocally, type Polling,
+  drainMs, localSocketOf, openWorker, operationsOf, serveLocally, type Polling,
 } from './startup/serving.ts';
 
 /** EX_CONFIG; the systemd unit does not restart the runner after it. */
@@ -120,6 +121,8 @@ const config = loadServiceConfig(hostConfig);
 const log = createLogger({ process: 'host', name: config.name, level: config.logLevel });
 try {
   await awaitAddressesAndMounts(config, log);
+  // A start discards unfinished work, which must not be that of a runner that is alive.
+  await requireNoRunner(localSocketOf(config));
   await launchChosenBuild(config, log);
   warnAboutConfig(config, log);
   await run(config, log);

@@ -57,6 +57,7 @@ import { HostDomains } from '../libvirt/host-domains.ts';
 import { HostReplication } from '../recovery/replication/host-replication.ts';
 import { SettingsStore } from '../rollout/settings-store.ts';
 import { MemoryAdmission } from '../vm/memory-admission.ts';
+import { removeLeftFolders } from './left-folders.ts';
 import { openStores } from './stores.ts';
 
 type Witness = Pick<LeaseKeeperOptions, 'witnessEndsAtMs'>;
@@ -166,6 +167,7 @@ async function openHypervisor(
     firmware: config.firmware, tpmDevice: config.tpmDevice,
   });
   await hypervisor.open();
+  await removeLeftFolders(config, hypervisor, log);
   return hypervisor;
 }
 

@@ -43,6 +43,9 @@ import { registerVolumeMetrics } from '../fencing/volume-access.ts';
 /** Activities that are asked to end get this long; sessions do not need it, they are re-joined. */
 export const drainMs = 2_000;
 
+export const localSocketOf = ({ runtimeDir }: HostContext['config']): string =>
+  join(runtimeDir, 'host.sock');
+
 /** The runner's operations with metrics, fault points and cross-site forwarding. */
 export function operationsOf(
   { runner, context, registry, crossSite }: {
@@ -144,7 +147,7 @@ export async function serveLocally({ context, runner, edge, functions, registry,
     ...config.metrics, logger: log, checks, extraMetrics, registry,
   });
   const local = await serveLocalApi({
-    socketPath: join(config.runtimeDir, 'host.sock'),
+    socketPath: localSocketOf(config),
     operations: {
       ...runner.localOperations(async () => (await checkHealth(checks)).checks),
       invokeFunction: functions.operations.invokeFunction,

@@ -23,6 +23,8 @@ import {
 /** Exit code of `qemu-img check` when clusters are only leaked, not corrupt. */
 const leaksOnly = 3;
 const measureTimeoutMs = 30_000;
+/** Of the folder beside a new disk that holds the copy of its source image. */
+export const stagingPrefix = 'import-';
 
 /** The qemu-img to use, and the user that it runs as and that owns the images. */
 export interface ImageTool extends CopyControl {
@@ -103,7 +105,7 @@ export async function makeDisk(
   const asIs = !isEncrypted && isCopiedAsIs(image, disk);
   const phase = (from: number, to: number): ImageContext =>
     ({ ...context, onProgress: (part) => context.onProgress?.(from + part * (to - from)) });
-  const staging = await mkdtemp(join(dirname(path), 'import-'));
+  const staging = await mkdtemp(join(dirname(path), stagingPrefix));
   try {
     const copy = join(staging, 'image');
     await stage({ sourcePath: disk.sourceImage, image, copy }, phase(0, asIs ? 1 : 0.5));

@@ -15,12 +15,14 @@ import type { GuardRecord } from '../fencing/guard-files.ts';
 import { domainDirectory } from '../virsh.ts';
 import type { Domain, DomainParts } from './domain.ts';
 
+export const returnPrefix = 'return-';
+
 /** Runs `use` with a folder that is removed afterwards. */
 export async function withFolder<T>(
   { config }: HostContext, vm: VmName, use: (folder: string) => Promise<T>,
 ): Promise<T> {
   await mkdir(domainDirectory(config.stateDir, vm), { recursive: true });
-  const folder = await mkdtemp(join(domainDirectory(config.stateDir, vm), 'return-'));
+  const folder = await mkdtemp(join(domainDirectory(config.stateDir, vm), returnPrefix));
   return use(folder).finally(() => rm(folder, { recursive: true, force: true }));
 }
 
