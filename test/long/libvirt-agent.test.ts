@@ -66,7 +66,7 @@ describeWith('a protected domain with an agent', [...missingForLibvirt(), ...mis
     await retryOnError(async () => expect(hasFlag()).toBe(true), { timeoutMs: 120_000, intervalMs: 2 });
     await stage.process('host-h1').kill();
     await until('the thaw', async () => !hasFlag() || null, 120_000);
-    await until('the end of the job', async () => /None/.test(await site.libvirt.virsh('domjobinfo', 'debian')) || null, 60_000);
+    await expect.poll(() => site.libvirt.virsh('domjobinfo', 'debian'), { timeout: 60_000 }).toContain('None');
     expect(await isFrozen()).toBe(false);
   });
 });

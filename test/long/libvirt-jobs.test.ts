@@ -41,7 +41,7 @@ describeWith("a domain's backup job", missingForLibvirt(), () => {
     return resize((blocks - bfree) * bsize);
   };
   const ourFiles = (): string[] => readdirSync(place.libvirt.path(place.process.directory)).filter((name) => name.includes('novacron'));
-  const untilNoJob = () => until('the job ends', async () => /None/.test(await host.virsh('domjobinfo', uuid)) || null, 60_000);
+  const untilNoJob = () => expect.poll(() => host.virsh('domjobinfo', uuid), { timeout: 60_000 }).toContain('None');
 
   beforeAll(async () => {
     dir = mkdtempSync(join(tmpdir(), 'jobs-'));
@@ -77,6 +77,19 @@ describeWith("a domain's backup job", missingForLibvirt(), () => {
     expect(ourFiles()).toEqual(files);
     for (const path of stale) expect(readdirSync(path)).toEqual(readdirSync(own).filter((name) => !files.includes(name)));
     expect(await job.close()).toBe('intact');
+  });
+
+  it('fails no look at the domain while it begins or ends', async () => {
+    const jobs = new Set<string | null | undefined>();
+    for (let round = 0; round < 20; round++) {
+      const ended = new AbortController();
+      const look = async () => {
+        while (!ended.signal.aborted) jobs.add((await observeDomain(place.libvirt, uuid))?.process?.job);
+      };
+      const job = openBackupJob(place, order()).then((one) => one.close()).finally(() => ended.abort());
+      await Promise.all([look(), look(), look(), job]).finally(() => job);
+    }
+    expect([...jobs]).toEqual(expect.arrayContaining([null, 'Backup']));
   });
 
   it("fails the guest's write if its scratch file has no space reserved, and that disk is full", async () => {

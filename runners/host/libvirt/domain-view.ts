@@ -7,6 +7,7 @@ import { CodedError } from '../../../contracts/failures.ts';
 import type { Tracking } from '../../../contracts/libvirt/plan.ts';
 import type { LibvirtResidence } from '../../../contracts/libvirt/residence.ts';
 import { limits } from '../../../contracts/limits.ts';
+import { retryOnError } from '../../../lib/poll.ts';
 import { processDirectory } from './process-directories.ts';
 import { isRefusal, stateOf, unknownDomain, type DomainState, type Libvirt } from './virsh.ts';
 
@@ -141,13 +142,19 @@ async function processOf(libvirt: Libvirt, domain: Part, jobInfo: string) {
   return { id: `${number}:${ino}:${mtimeNs}`, directory, job };
 }
 
+/** `domjobinfo` fails while a backup job, also another tool's, is being set up. */
+const whileBackupBegins = {
+  timeoutMs: 10_000, intervalMs: 100,
+  isTransient: (error: unknown): boolean => isRefusal(error, /backup job data missing/),
+};
+
 /** Null if libvirt has no such domain. Failures: those of `virsh`, and input/invalid. */
 export async function observeDomain(libvirt: Libvirt, uuid: string): Promise<DomainView | null> {
-  const answers = await libvirt.script([
+  const answers = await retryOnError(() => libvirt.script([
     ['domstate', uuid, '--reason'], ['dumpxml', uuid, '--security-info'],
     ['dumpxml', uuid, '--security-info', '--inactive'], ['domstats', uuid, '--block'],
     ['domjobinfo', uuid],
-  ], /domain is not running/).catch((error: unknown) => {
+  ], /domain is not running/), whileBackupBegins).catch((error: unknown) => {
     if (isRefusal(error, unknownDomain)) return null;
     throw error;
   });

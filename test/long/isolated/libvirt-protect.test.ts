@@ -227,7 +227,7 @@ describeWith('protecting domains that stay on libvirt', [...missingForLibvirt(),
     await virsh('start', 'large', '--paused');
     await site.lab.ok('repository', 'add', 'slow', site.lab.file('slow'), '--key-file', site.lab.file('slow.key'), '--bandwidth', '4MB');
     await site.lab.ok('protect', '--libvirt', 'large', '--to', 'slow', '--no-wait');
-    await until('the first job', async () => /Backup/.test(await virsh('domjobinfo', 'large')) || null, 60_000);
+    await expect.poll(() => virsh('domjobinfo', 'large'), { timeout: 60_000 }).toContain('Backup');
     await virsh('snapshot-create-as', 'large', '--disk-only', '--no-metadata', '--diskspec', `vda,file=${site.file('overlay.qcow2')}`);
     await site.libvirt.restart('TERM');
     expect((await json('points', 'large')).points).toEqual([]);
