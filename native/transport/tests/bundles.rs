@@ -5,6 +5,7 @@ mod support;
 use novacron_core::path_mode::{PathMode, Rules};
 use novacron_transport::tls::{Acceptor, AcceptorOptions, Connector, SocketOptions};
 use novacron_transport::{Lane, LaneError, Link, Listener, PeerIdentity};
+use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
@@ -13,19 +14,43 @@ use support::{Authority, Bytes, TIMEOUT, Wanted, seed};
 
 const CONNECTIONS: usize = 4;
 
+/// Carries one direction of a connection.
+type Carry = fn(TcpStream, TcpStream) -> io::Result<()>;
+
+fn carry_at_once(mut from: TcpStream, mut to: TcpStream) -> io::Result<()> {
+    let _ = io::copy(&mut from, &mut to);
+    to.shutdown(Shutdown::Both)
+}
+
+/// Delays `close_notify`, as the loss of its packet would. No other record has its length.
+fn carry_with_late_close(mut from: TcpStream, mut to: TcpStream) -> io::Result<()> {
+    const CLOSE_NOTIFY_BYTES: u16 = 19;
+    let mut head = [0; 5];
+    while from.read_exact(&mut head).is_ok() {
+        let length = u16::from_be_bytes([head[3], head[4]]);
+        if length == CLOSE_NOTIFY_BYTES {
+            thread::sleep(Duration::from_millis(100));
+        }
+        let mut record = head.to_vec();
+        record.resize(head.len() + usize::from(length), 0);
+        if from.read_exact(&mut record[head.len()..]).is_err() {
+            break;
+        }
+        to.write_all(&record)?;
+    }
+    to.shutdown(Shutdown::Write)
+}
+
 /// Carries connections to `to`; gives a hand on each, in their order.
-fn way_to(to: SocketAddr) -> (SocketAddr, Receiver<TcpStream>) {
+fn way_to(to: SocketAddr, carry: Carry) -> (SocketAddr, Receiver<TcpStream>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let (address, (sender, receiver)) = (listener.local_addr().expect("its address"), channel());
     thread::spawn(move || {
         for near in listener.incoming() {
             let (near, far) = (near.expect("taken"), TcpStream::connect(to).expect("up"));
             let copy = |stream: &TcpStream| stream.try_clone().expect("a copy");
-            for (mut from, mut to) in [(copy(&near), copy(&far)), (copy(&far), copy(&near))] {
-                thread::spawn(move || {
-                    let _ = std::io::copy(&mut from, &mut to);
-                    let _ = to.shutdown(Shutdown::Both);
-                });
+            for (from, to) in [(copy(&near), copy(&far)), (copy(&far), copy(&near))] {
+                thread::spawn(move || carry(from, to));
             }
             if sender.send(near).is_err() {
                 return;
@@ -37,11 +62,15 @@ fn way_to(to: SocketAddr) -> (SocketAddr, Receiver<TcpStream>) {
 
 /// A lane over connections that can be broken one by one.
 fn breakable() -> (Lane, Lane, Vec<TcpStream>, Acceptor) {
+    carried_by(carry_at_once)
+}
+
+fn carried_by(carry: Carry) -> (Lane, Lane, Vec<TcpStream>, Acceptor) {
     let authority = Authority::new();
     let target = authority.credentials(&Wanted::host("host-b").p256());
     let any = "127.0.0.1:0".parse().expect("an address");
     let acceptor = Acceptor::bind(any, &target, AcceptorOptions::default()).expect("a listener");
-    let (address, hands) = way_to(acceptor.address());
+    let (address, hands) = way_to(acceptor.address(), carry);
     let options = SocketOptions { connections: Some(CONNECTIONS), ..SocketOptions::default() };
     let source = authority.credentials(&Wanted::host("host-a"));
     let expected = PeerIdentity::host("host-b").expect("a name");
@@ -153,4 +182,38 @@ fn one_broken_connection_ends_the_lane_at_both_sides_and_nothing_is_read_out_of_
         let heard = back.read(&mut [0; 8]);
         assert!(matches!(heard, Err(LaneError::Truncated | LaneError::Io(_))), "{heard:?}");
     }
+}
+
+#[test]
+fn an_answer_arrives_whole_although_the_close_of_the_question_is_late() {
+    const PIECE_BYTES: usize = 1 << 18;
+    const PIECES: usize = 200;
+    let (mut near, far, _hands, _acceptor) = carried_by(carry_with_late_close);
+    near.writer.write_all(b"question").expect("written");
+    near.writer.finish().expect("finished");
+    let answering = thread::spawn(move || {
+        let Lane { mut reader, mut writer, .. } = far;
+        reader.read_exact(&mut [0; 8]).expect("the question");
+        // A deadline in the wait for the close must not lose the end.
+        let end = loop {
+            reader.set_deadline(Some(Instant::now() + Duration::from_millis(10)));
+            match reader.read(&mut [0; 8]) {
+                Err(LaneError::Deadline) => {}
+                other => break other,
+            }
+        };
+        assert_eq!(end.expect("the end"), 0);
+        drop(reader);
+        writer.write_all(&vec![7; PIECES * PIECE_BYTES]).expect("written");
+        writer.finish().expect("finished");
+    });
+    let mut piece = vec![0; PIECE_BYTES];
+    near.reader.set_deadline(Some(Instant::now() + 6 * TIMEOUT));
+    for _ in 0..PIECES {
+        near.reader.read_exact(&mut piece).expect("the answer");
+        // A slow reader leaves the answer's tail in the peer's kernel, where a reset discards it.
+        thread::sleep(Duration::from_millis(2));
+    }
+    assert_eq!(near.reader.read(&mut piece).expect("the end"), 0);
+    answering.join().expect("no panic");
 }

@@ -11,7 +11,7 @@ use crate::{LaneError, PeerIdentity};
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Shutdown};
 use std::sync::mpsc::{self, Sender};
-use std::sync::{Arc, Condvar, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -44,6 +44,8 @@ struct Arrived {
     next: u64,
     /// Connections that may bring blocks.
     open: usize,
+    /// Threads that read the first connection. One may start just before the last has ended.
+    first_readers: usize,
     broken_at: Option<Instant>,
     error: Option<LaneError>,
     /// Nobody reads any more.
@@ -131,12 +133,19 @@ impl Inbox {
         reader: TlsReader,
         joined: Option<TlsWriter>,
     ) -> Result<(), &'static str> {
+        let is_first = joined.is_none();
+        lock(&self.arrived).first_readers += usize::from(is_first);
+        let end = move |inbox: &Self, ended| {
+            lock(&inbox.arrived).first_readers -= usize::from(is_first);
+            inbox.leave(ended);
+        };
         let inbox = Arc::clone(self);
         let begun = thread::Builder::new().name("lane-in".to_owned()).spawn(move || {
-            inbox.leave(inbox.gather(reader, joined.is_none()));
+            end(&inbox, inbox.gather(reader, is_first));
+            drop(joined);
         });
         begun.map(drop).map_err(|error| {
-            self.leave(Err(LaneError::Io(error)));
+            end(self, Err(LaneError::Io(error)));
             "no thread for a connection"
         })
     }
@@ -202,14 +211,34 @@ impl Inbox {
             if arrived.open == 0 || is_hopeless {
                 return Err(arrived.error.take().unwrap_or(LaneError::Truncated));
             }
-            let left = deadline.map(|at| at.saturating_duration_since(Instant::now()));
-            if left.is_some_and(|left| left.is_zero()) {
-                return Err(LaneError::Deadline);
-            }
-            let timeout = left.unwrap_or(LOOK_AROUND).min(LOOK_AROUND);
-            let woken = self.changed.wait_timeout(arrived, timeout);
-            arrived = woken.unwrap_or_else(PoisonError::into_inner).0;
+            arrived = self.wait(arrived, deadline)?;
         }
+    }
+
+    /// Waits for the `close_notify` that follows the last block on the first connection. Left
+    /// unread, it makes the kernel reset that connection and discard the unsent answer.
+    fn await_close(&self, deadline: Option<Instant>) -> Result<(), LaneError> {
+        let mut arrived = lock(&self.arrived);
+        while !self.wires.is_closed() {
+            if arrived.first_readers == 0 {
+                return Ok(());
+            }
+            arrived = self.wait(arrived, deadline)?;
+        }
+        Err(LaneError::Closed)
+    }
+
+    fn wait<'a>(
+        &self,
+        arrived: MutexGuard<'a, Arrived>,
+        deadline: Option<Instant>,
+    ) -> Result<MutexGuard<'a, Arrived>, LaneError> {
+        let left = deadline.map(|at| at.saturating_duration_since(Instant::now()));
+        if left.is_some_and(|left| left.is_zero()) {
+            return Err(LaneError::Deadline);
+        }
+        let timeout = left.unwrap_or(LOOK_AROUND).min(LOOK_AROUND);
+        Ok(self.changed.wait_timeout(arrived, timeout).unwrap_or_else(PoisonError::into_inner).0)
     }
 }
 
@@ -337,6 +366,9 @@ impl ReadHalf for BundleReader {
                     (self.block, self.at) = (bytes, 0);
                 }
             }
+        }
+        if self.ended && !buffer.is_empty() {
+            self.inbox.await_close(self.deadline)?;
         }
         let rest = &self.block[self.at..];
         let count = rest.len().min(buffer.len());
