@@ -7,7 +7,7 @@
 import { chmod, mkdir } from 'node:fs/promises';
 import { connect, createServer } from 'node:net';
 import type { Socket } from 'node:net';
-import { dirname } from 'node:path';
+import { dirname, join } from 'node:path';
 import type { Duplex } from 'node:stream';
 import type { Logger } from 'pino';
 import { z } from 'zod';
@@ -23,6 +23,7 @@ import type {
   LocalVmFiles,
 } from '../../client/host-socket.ts';
 import { encodeLine, readMessage } from '../../lib/rpc/exchange.ts';
+import type { HostConfig } from '../config.ts';
 import { listenPrivately } from '../private-socket.ts';
 import type { SidePeers } from './migration/peer-link.ts';
 
@@ -31,6 +32,9 @@ const connectionCountMax = 256;
 /** A client that connects and sends nothing is disconnected after this. */
 const requestTimeoutMs = 5_000;
 const keepAliveMs = 30_000;
+
+export const localSocketOf = ({ runtimeDir }: Pick<HostConfig, 'runtimeDir'>): string =>
+  join(runtimeDir, 'host.sock');
 
 /** The operations of the socket; the runner implements them. */
 export interface LocalHostOperations extends Pick<FunctionActivities, 'invokeFunction'> {

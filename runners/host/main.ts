@@ -23,12 +23,12 @@ import { HostHealth } from './health/host-health.ts';
 import { StatusReporter } from './health/status-reporter.ts';
 import { HostRunner } from './host-runner.ts';
 import { answerRead } from './host-reads.ts';
-import { requireNoRunner } from './local-api.ts';
+import { localSocketOf, requireNoRunner } from './local-api.ts';
 import { launchChosenBuild } from './rollout/runner-builds.ts';
 import { joinEvent, joinOrLeave, sendHeartbeat } from './startup/membership.ts';
 import { openContext } from './startup/open-context.ts';
 import {
-  drainMs, localSocketOf, openWorker, operationsOf, serveLocally, type Polling,
+  drainMs, openWorker, operationsOf, serveLocally, type Polling,
 } from './startup/serving.ts';
 
 /** EX_CONFIG; the systemd unit does not restart the runner after it. */

@@ -5,7 +5,7 @@
  * The directory belongs to root and the VM's user may only traverse it, so a compromised VMM cannot
  * rewrite its identity. The VMM writes only in `run/` and `disks/`, which it owns.
  */
-import { access, chmod, chown, mkdir, readdir, rm } from 'node:fs/promises';
+import { access, chmod, chown, mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { CodedError } from '../../contracts/failures.ts';
@@ -17,6 +17,7 @@ import {
   type VmName,
 } from '../../contracts/identity.ts';
 import { localDisks, vmSpec, type VmSpec } from '../../contracts/runner.ts';
+import { subdirectories } from '../../lib/subdirectories.ts';
 import { flushDirectory, readChecked, writeDurably } from './durable-file.ts';
 import {
   dropVault, openVault, storeSecrets, vaultPaths, withoutSecrets, withSecrets,
@@ -230,9 +231,5 @@ export async function removeVmDirectory(vmsDirectory: string, paths: VmPaths): P
 
 /** Names of the VM directories on this host, whatever state they are in. */
 export async function listVmDirectories(vmsDirectory: string): Promise<readonly VmName[]> {
-  const entries = await readdir(vmsDirectory, { withFileTypes: true });
-  return entries
-    .filter((entry) => entry.isDirectory())
-    .map((entry) => entry.name)
-    .filter(isVmName);
+  return (await subdirectories(vmsDirectory)).filter(isVmName);
 }

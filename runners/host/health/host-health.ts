@@ -19,6 +19,7 @@ import { denyIpTraffic, isInRunnerService, moveToOwnScope } from '../../hypervis
 import { segmentPorts } from '../../segments.ts';
 import type { HealthCheck } from '../../telemetry.ts';
 import type { HostContext } from '../host-context.ts';
+import { localSocketOf } from '../local-api.ts';
 import { PointServers } from '../recovery/restore/point-servers.ts';
 import type { Restores } from '../recovery/restore/restores.ts';
 import { databaseProblems } from './database.ts';
@@ -138,11 +139,11 @@ export class HostHealth {
   }
 
   async #lostFiles(): Promise<Problems> {
-    const { hypervisor, baselines, config: { runtimeDir, memoryDir } } = this.#context;
+    const { hypervisor, baselines, config: { memoryDir } } = this.#context;
     const unmounted = await hypervisor.requireDirectories().then(() => null, textOf);
     if (unmounted !== null) return [unmounted];
     if (!existsSync(join(memoryDir, '.baselines'))) await baselines.open();
-    const socket = join(runtimeDir, 'host.sock');
+    const socket = localSocketOf(this.#context.config);
     const ofVms = await Promise.all((await hypervisor.living()).map(async (vm) => {
       const { memoryPath = null } = await hypervisor.identity(vm).catch(() => null) ?? {};
       return memoryPath === null || existsSync(memoryPath) || await hypervisor.vmmPid(vm) === null

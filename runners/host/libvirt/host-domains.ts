@@ -15,7 +15,7 @@ import { DomainReplicator } from './domain-replicator.ts';
 import { observeDomain } from './domain-view.ts';
 import { removeCrashedJobs } from './process-directories.ts';
 import { readTracking, trackingPath } from './tracking-record.ts';
-import { domainDirectory, Libvirt } from './virsh.ts';
+import { domainDirectory, domainsDirectory, Libvirt } from './virsh.ts';
 
 const scanEveryMs = 2_000;
 /** The images and the definition of a domain that is shut off can change without an event. */
@@ -142,7 +142,7 @@ export class HostDomains {
 
   async #scan(): Promise<void> {
     const { host, ledger, stateDir } = this.#options;
-    const names = await readdir(join(stateDir, 'libvirt')).catch(() => []);
+    const names = await readdir(domainsDirectory(stateDir)).catch(() => []);
     if (!this.libvirt.isInstalled && names.length + this.#followed.size === 0) return;
     // Also without libvirt or the ledger, so that the status of a domain says what is wrong.
     for (const vm of names.filter(isVmName) as VmName[]) {

@@ -4,21 +4,17 @@
  */
 import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import { subdirectories } from '../../../lib/subdirectories.ts';
 import { isRefusal, unknownDomain, type Libvirt } from './virsh.ts';
 
 const parent = '/var/lib/libvirt/qemu';
-
-async function directoryNames(libvirt: Libvirt): Promise<string[]> {
-  const entries = await readdir(libvirt.path(parent), { withFileTypes: true });
-  return entries.filter((entry) => entry.isDirectory()).map(({ name }) => name);
-}
 
 /** By libvirt's path. It shortens the domain's name, at a place that depends on its locale. */
 export async function processDirectory(
   libvirt: Libvirt, id: string, domain: string,
 ): Promise<string> {
   const prefix = `domain-${id}-`;
-  const names = (await directoryNames(libvirt)).filter((one) => one.startsWith(prefix))
+  const names = (await subdirectories(libvirt.path(parent))).filter((one) => one.startsWith(prefix))
     .toSorted((one, other) => other.length - one.length);
   const name = names.find((one) => `${prefix}${domain}`.startsWith(one));
   return `${parent}/${name ?? names[0] ?? prefix}`;
@@ -34,7 +30,7 @@ async function isInUse(libvirt: Libvirt, id: string, directory: string): Promise
 
 /** A job that was open at a crash leaves scratch files, with guest data and reserved space. */
 export async function removeCrashedJobs(libvirt: Libvirt): Promise<void> {
-  for (const name of await directoryNames(libvirt)) {
+  for (const name of await subdirectories(libvirt.path(parent))) {
     const [id, directory] = [/^domain-(\d+)-/.exec(name)?.[1], `${parent}/${name}`];
     if (id === undefined) continue;
     const files = (await readdir(libvirt.path(directory)).catch(() => []))

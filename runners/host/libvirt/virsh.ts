@@ -56,9 +56,10 @@ export const isRefusal = (error: unknown, message: RegExp): boolean =>
   error instanceof CodedError && error.code === 'libvirt/refused' && message.test(error.detail);
 export const unknownDomain = /failed to get domain|Domain not found/;
 
-/** The runner's own files about a domain. No release looks for its VMs there. */
+/** The runner's own files about domains. No release looks for its VMs there. */
+export const domainsDirectory = (stateDir: string): string => join(stateDir, 'libvirt');
 export const domainDirectory = (stateDir: string, vm: string): string =>
-  join(stateDir, 'libvirt', vm);
+  join(domainsDirectory(stateDir), vm);
 
 export class Libvirt {
   readonly #root: string;

@@ -1,5 +1,4 @@
 /** What the host runner serves: its task queue, its local socket and its metrics port. */
-import { join } from 'node:path';
 import { Worker } from '@temporalio/worker';
 import type { Registry } from 'prom-client';
 import { createHostActivities } from '../../../activities/host-activities.ts';
@@ -28,7 +27,7 @@ import type { HostHealth } from '../health/host-health.ts';
 import { HostRunner } from '../host-runner.ts';
 import { answerRead } from '../host-reads.ts';
 import { countedMigrations, registerHostMetrics } from '../host-metrics.ts';
-import { serveLocalApi } from '../local-api.ts';
+import { localSocketOf, serveLocalApi } from '../local-api.ts';
 import { readEntry } from '../migration/ledger-steps.ts';
 import { operationsWithFaultPoints } from '../fault-injection/ports-with-fault-points.ts';
 import { guestSteps } from '../cloud/guest-steps.ts';
@@ -42,9 +41,6 @@ import { registerVolumeMetrics } from '../fencing/volume-access.ts';
 
 /** Activities that are asked to end get this long; sessions do not need it, they are re-joined. */
 export const drainMs = 2_000;
-
-export const localSocketOf = ({ runtimeDir }: HostContext['config']): string =>
-  join(runtimeDir, 'host.sock');
 
 /** The runner's operations with metrics, fault points and cross-site forwarding. */
 export function operationsOf(
