@@ -13,6 +13,7 @@ import { afterAll, expect, it, onTestFinished } from 'vitest';
 import { runCommand } from '../../lab/command.ts';
 import { seenAtOnce } from '../../lab/faults/verdict.ts';
 import { threadStartNs, VcpuSightings, vcpuNs } from '../../lab/faults/vcpu-sightings.ts';
+import { CopyWatch } from '../../lab/scenarios/dr/copy-watch.ts';
 import { scriptPath } from '../../lib/installation.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 
@@ -86,6 +87,38 @@ describeInLab('the observer of running copies', () => {
 
     (await paused('16M')).stdin.write('cont\n');
     await expect.poll(() => seenAtOnce(real.sightings), { timeout: 60_000 }).toBe(2);
+  });
+
+  it('counts no stopped QEMU that is being killed, by its process state, and its mutant does', async () => {
+    const labs = [{ directories: { data: folder }, plan: { hosts: [] } }] as never;
+    const [real, mutant] = [new CopyWatch(labs), new CopyWatch(labs, () => false)];
+    // The test takes the samples.
+    for (const one of [real, mutant]) one.close();
+    const paused = watchedBy();
+    (await paused('16M')).stdin.write('cont\n');
+    const core = /^Cpus_allowed_list:\s+(\d+)/m.exec(readFileSync('/proc/self/status', 'utf8'))![1]!;
+    let counts = [0, 0];
+    for (let kills = 0; kills < 20 && counts[1] !== 2; kills += 1) {
+      const child = await paused('16M');
+      const exit = once(child, 'exit');
+      await runCommand(['taskset', '--all-tasks', '--cpu-list', '--pid', core, `${child.pid}`]);
+      child.kill('SIGSTOP');
+      await expect.poll(() => readFileSync(`/proc/${child.pid}/stat`, 'utf8'), { timeout: 60_000 }).toContain(') T ');
+      // The killer keeps the core that the QEMU needs to end, as a busy machine does.
+      const killer = spawn('taskset', ['--cpu-list', core, 'chrt', '--fifo', '1', 'bash', '-c',
+        `kill -KILL ${child.pid}; echo; until read -t 0; do :; done`]);
+      onTestFinished(() => void killer.kill('SIGKILL'));
+      expect(await Promise.race([once(killer.stdout, 'data'), once(killer.stderr, 'data')]).then(String)).toBe('\n');
+      counts = [real, mutant].map((one) => one.sample().length);
+      killer.stdin.end();
+      await exit;
+    }
+    expect(counts).toEqual([1, 2]);
+    expect(real.takeCountMax('copy')).toBe(1);
+
+    (await paused('16M')).stdin.write('cont\n');
+    expect(real.sample()).toEqual(['copy', 'copy']);
+    expect(real.takeCountMax('copy')).toBe(2);
   });
 
   it('sees both copies in a campaign, if a host holds its lease for twice its time', async () => {
