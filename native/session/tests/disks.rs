@@ -10,7 +10,7 @@ use std::process::{Child, Command};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use novacron_core::frame::{Checked, Frame};
+use novacron_core::frame::{Checked, Frame, Refusal};
 use novacron_core::hello::{Hello, LaneRole};
 use novacron_core::pages::PageSet;
 use novacron_disk::block_digest;
@@ -72,6 +72,11 @@ impl Images {
         self.servers.push(server.expect("qemu-nbd"));
         until("a server", || UnixStream::connect(&socket).is_ok());
         DiskEndpoint { nbd_socket: socket.into(), export_name: name.to_owned() }
+    }
+
+    fn signal(&self, server: usize, signal: libc::c_int) {
+        // SAFETY: the server is a child of ours that was not waited for.
+        assert_eq!(unsafe { libc::kill(self.servers[server].id() as i32, signal) }, 0);
     }
 }
 
@@ -321,6 +326,30 @@ fn a_target_gets_no_block_that_is_none() {
 }
 
 #[test]
+fn a_refusal_that_comes_during_the_listing_is_not_retried() {
+    if !has_qemu() {
+        return;
+    }
+    let mut images = Images::new("refusal");
+    equal_images(&images);
+    let source = images.serve("raw", "source", &[]);
+    images.signal(0, libc::SIGSTOP);
+    let lab = Lab::new(BYTES);
+    let (link, listener) = link_pair("novacron://host/source".parse().expect("a name"));
+    let verification = VerificationMode::BeforeResume;
+    let wanted = Wanted { bytes: BYTES, verification, ..Wanted::default() };
+    let options = SourceOptions { link: Arc::new(link), ..lab.source_options(&wanted, 900) };
+    let session = SourceSession::open(options).expect("a source");
+    let told = session.check_disks(vec![source]);
+    let mut lane = listener.accept(Duration::from_secs(5)).expect("a lane").lane;
+    send(&mut lane, 0, &Frame::Refused { reason: Refusal::Unknown });
+    drop(lane);
+    images.signal(0, libc::SIGCONT);
+    let failure = told.wait().expect_err("it was refused");
+    assert_eq!(failure.code, FailureCode::LinkRefused, "{failure:?}");
+}
+
+#[test]
 fn an_export_that_comes_after_its_server_is_waited_for() {
     if !has_qemu() {
         return;
@@ -350,9 +379,7 @@ fn a_vmm_that_never_answers_ends_the_check() {
     equal_images(&images);
     let [source, target] = [("raw", "source"), ("qcow2", "target")]
         .map(|(format, name)| images.serve(format, name, &[]));
-    let mute = images.servers[1].id() as i32;
-    // SAFETY: the server is a child of ours that was not waited for.
-    assert_eq!(unsafe { libc::kill(mute, libc::SIGSTOP) }, 0);
+    images.signal(1, libc::SIGSTOP);
     let lab = Lab::new(BYTES);
     let attempt = attempt(&lab, VerificationMode::BeforeResume, vec![target]);
     let began = Instant::now();

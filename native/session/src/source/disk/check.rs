@@ -23,6 +23,8 @@ use crate::threads::start;
 
 /// Timeout for the target while the VM is paused; both sides read at the same time.
 const PAUSED_WAIT_MAX: Duration = Duration::from_secs(15);
+/// A refusal is sent before the close that a write has met. If it is later, the retry gets another.
+const REFUSAL_WAIT: Duration = Duration::from_millis(50);
 
 impl SourceSession {
     /// Sends the disks' block digests in order, once nothing writes to them; completes when the
@@ -73,7 +75,8 @@ fn converse(
     let (mut open, mut sum) = (Vec::new(), Checked::default());
     for (disk, image) in (0..).zip(images) {
         let mut image = open_image(image, Marks::Data, || shared.ended())?;
-        let checked = list(shared, &mut image, &mut writer, (disk, timeout))?;
+        let checked = list(shared, &mut image, &mut writer, (disk, timeout))
+            .map_err(|failure| cause_of(shared, failure, &mut frames))?;
         sum.pages += checked.pages;
         sum.wall_micros += checked.wall_micros;
         sum.cpu_micros += checked.cpu_micros;
@@ -87,11 +90,25 @@ fn converse(
         let (disk, block) = match frames.next()? {
             (disk, Frame::Fault { page }) => (disk as usize, page),
             (_, Frame::Applied) => return Ok(sum),
+            (_, Frame::Refused { reason }) => return Err(shared.refusal(reason)),
             _ => return Err(Failure::new(FailureCode::LinkRefused, "an unexpected answer")),
         };
         let image = open.get_mut(disk).filter(|image| block < block_count(image));
         let unknown = || Failure::new(FailureCode::LinkRefused, "unknown block requested");
         send_block(image.ok_or_else(unknown)?, &mut writer, block)?;
+    }
+}
+
+/// A target that refuses closes the lane, and a write notices only that. Taken for a lost link, it
+/// would be retried while the VM is paused.
+fn cause_of(shared: &Shared, failure: Failure, frames: &mut FrameReader) -> Failure {
+    if failure.code != FailureCode::LinkLost {
+        return failure;
+    }
+    frames.wait_until(Instant::now() + REFUSAL_WAIT);
+    match frames.next() {
+        Ok((_, Frame::Refused { reason })) => shared.refusal(reason),
+        _ => failure,
     }
 }
 
