@@ -303,6 +303,14 @@ fn no_right_block_is_left_behind_by_a_source_that_breaks_its_word() {
     }
 }
 
+/// The test plays its target, at the listener.
+fn source_alone(lab: &Lab, verification: VerificationMode) -> (SourceSession, impl Listener) {
+    let (link, listener) = link_pair("novacron://host/source".parse().expect("a name"));
+    let wanted = Wanted { bytes: BYTES, verification, ..Wanted::default() };
+    let options = SourceOptions { link: Arc::new(link), ..lab.source_options(&wanted, 900) };
+    (SourceSession::open(options).expect("a source"), listener)
+}
+
 #[test]
 fn a_target_gets_no_block_that_is_none() {
     if !has_qemu() {
@@ -313,10 +321,7 @@ fn a_target_gets_no_block_that_is_none() {
     let source = images.serve("raw", "source", &[]);
     let lab = Lab::new(BYTES);
     for (disk, page) in [(0, 601), (1, 0)] {
-        let (link, listener) = link_pair("novacron://host/source".parse().expect("a name"));
-        let wanted = Wanted { bytes: BYTES, ..Wanted::default() };
-        let options = SourceOptions { link: Arc::new(link), ..lab.source_options(&wanted, 900) };
-        let session = SourceSession::open(options).expect("a source");
+        let (session, listener) = source_alone(&lab, Wanted::default().verification);
         let told = session.check_disks(vec![source.clone()]);
         let mut lane = listener.accept(Duration::from_secs(5)).expect("a lane").lane;
         while next_frame(&mut lane.reader, |frame| !matches!(frame, Frame::Checked(_))) {}
@@ -335,11 +340,7 @@ fn a_refusal_that_comes_during_the_listing_is_not_retried() {
     let source = images.serve("raw", "source", &[]);
     images.signal(0, libc::SIGSTOP);
     let lab = Lab::new(BYTES);
-    let (link, listener) = link_pair("novacron://host/source".parse().expect("a name"));
-    let verification = VerificationMode::BeforeResume;
-    let wanted = Wanted { bytes: BYTES, verification, ..Wanted::default() };
-    let options = SourceOptions { link: Arc::new(link), ..lab.source_options(&wanted, 900) };
-    let session = SourceSession::open(options).expect("a source");
+    let (session, listener) = source_alone(&lab, VerificationMode::BeforeResume);
     let told = session.check_disks(vec![source]);
     let mut lane = listener.accept(Duration::from_secs(5)).expect("a lane").lane;
     send(&mut lane, 0, &Frame::Refused { reason: Refusal::Unknown });

@@ -30,8 +30,23 @@ pub use lane::{
 pub use path_watch::PathWatch;
 pub use switch::SwitchedLink;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Waits for a change, for `nap` at most. `None` if the deadline is already over.
+fn wait_before<'a, T>(
+    changed: &Condvar,
+    state: MutexGuard<'a, T>,
+    deadline: Option<Instant>,
+    nap: Duration,
+) -> Option<MutexGuard<'a, T>> {
+    let left = deadline.map_or(Duration::MAX, |at| at.saturating_duration_since(Instant::now()));
+    if left.is_zero() {
+        return None;
+    }
+    Some(changed.wait_timeout(state, left.min(nap)).unwrap_or_else(PoisonError::into_inner).0)
 }

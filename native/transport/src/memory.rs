@@ -5,6 +5,7 @@
 //! never leave the process and are not used in production.
 
 use crate::lane::{ReadHalf, WireControl, WriteHalf};
+use crate::wait_before;
 use crate::{HELLO_BYTES_MAX, Incoming, Lane, LaneError, Link, LinkError, Listener, PeerIdentity};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -66,15 +67,7 @@ impl Pipe {
         state: MutexGuard<'a, PipeState>,
         deadline: Option<Instant>,
     ) -> Result<MutexGuard<'a, PipeState>, LaneError> {
-        let Some(deadline) = deadline else {
-            return Ok(self.changed.wait(state).unwrap_or_else(PoisonError::into_inner));
-        };
-        let left = deadline.saturating_duration_since(Instant::now());
-        if left.is_zero() {
-            return Err(LaneError::Deadline);
-        }
-        let waited = self.changed.wait_timeout(state, left);
-        Ok(waited.unwrap_or_else(PoisonError::into_inner).0)
+        wait_before(&self.changed, state, deadline, Duration::MAX).ok_or(LaneError::Deadline)
     }
 }
 
@@ -320,12 +313,8 @@ impl Listener for MemoryListener {
             if let Some(incoming) = arrivals.queue.pop_front() {
                 return Ok(incoming);
             }
-            let left = deadline.saturating_duration_since(Instant::now());
-            if left.is_zero() {
-                return Err(LinkError::Deadline);
-            }
-            let waited = self.exchange.changed.wait_timeout(arrivals, left);
-            arrivals = waited.unwrap_or_else(PoisonError::into_inner).0;
+            arrivals = wait_before(&self.exchange.changed, arrivals, Some(deadline), Duration::MAX)
+                .ok_or(LinkError::Deadline)?;
         }
     }
 

@@ -197,12 +197,8 @@ impl Listener for Acceptor {
             if let Some(incoming) = lobby.arrivals.pop_front() {
                 return Ok(incoming);
             }
-            let left = deadline.saturating_duration_since(Instant::now());
-            if left.is_zero() {
-                return Err(LinkError::Deadline);
-            }
-            let waited = self.shared.changed.wait_timeout(lobby, left);
-            lobby = waited.unwrap_or_else(PoisonError::into_inner).0;
+            lobby = crate::wait_before(&self.shared.changed, lobby, Some(deadline), Duration::MAX)
+                .ok_or(LinkError::Deadline)?;
         }
     }
 

@@ -7,11 +7,11 @@ use super::{
 use crate::lane::{Incoming, Lane, PathCounters, ReadHalf, WireControl};
 use crate::tls::acceptor::answer;
 use crate::tls::stream::{TlsReader, TlsStream, TlsWriter};
-use crate::{LaneError, PeerIdentity};
+use crate::{LaneError, PeerIdentity, wait_before};
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Shutdown};
 use std::sync::mpsc::{self, Sender};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -233,12 +233,7 @@ impl Inbox {
         arrived: MutexGuard<'a, Arrived>,
         deadline: Option<Instant>,
     ) -> Result<MutexGuard<'a, Arrived>, LaneError> {
-        let left = deadline.map(|at| at.saturating_duration_since(Instant::now()));
-        if left.is_some_and(|left| left.is_zero()) {
-            return Err(LaneError::Deadline);
-        }
-        let timeout = left.unwrap_or(LOOK_AROUND).min(LOOK_AROUND);
-        Ok(self.changed.wait_timeout(arrived, timeout).unwrap_or_else(PoisonError::into_inner).0)
+        wait_before(&self.changed, arrived, deadline, LOOK_AROUND).ok_or(LaneError::Deadline)
     }
 }
 

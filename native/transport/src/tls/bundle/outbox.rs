@@ -9,7 +9,7 @@ use crate::path_watch::PEER_PART_MAX;
 use crate::tls::congestion::Control;
 use crate::tls::connector::{Connector, greet};
 use crate::tls::stream::{TlsReader, TlsStream, TlsWriter};
-use crate::{LaneError, LinkError, PathKind};
+use crate::{LaneError, LinkError, PathKind, wait_before};
 use novacron_core::path_mode::Rules;
 use std::collections::VecDeque;
 use std::io;
@@ -352,14 +352,9 @@ impl Outbox {
                 return Ok(queue);
             }
             let began = Instant::now();
-            let left = deadline.map(|at| at.saturating_duration_since(began));
-            if left.is_some_and(|left| left.is_zero()) {
-                return Err(LaneError::Deadline);
-            }
             queue.has_waited = true;
-            let timeout = left.unwrap_or(LOOK_AROUND).min(LOOK_AROUND);
-            let woken = self.taken.wait_timeout(queue, timeout);
-            queue = woken.unwrap_or_else(PoisonError::into_inner).0;
+            queue = wait_before(&self.taken, queue, deadline, LOOK_AROUND)
+                .ok_or(LaneError::Deadline)?;
             *waited += began.elapsed();
         }
     }
