@@ -374,6 +374,10 @@ export const failures = {
     'Check that `virsh list` works on the host.'),
   'libvirt/refused': row('libvirt has refused a command', true, 'operator',
     'Its message names the cause. A host keeps trying to take points.'),
+  'libvirt/job-stuck': row('libvirt has a backup job that has not finished beginning', true,
+    'operator', 'If this lasts, libvirtd has crashed as the job began, and no command ends the job. '
+      + 'Shut the domain off, restart libvirtd, and start the domain. Define a transient domain '
+      + 'first, or libvirt forgets it.'),
   'libvirt/domain-gone': row('The host no longer has the domain', false, 'operator',
     'Protection resumes when it runs on a host of this cluster. If it is gone for good, use '
       + '`novacron unprotect VM`.'),

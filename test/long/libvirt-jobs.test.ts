@@ -18,6 +18,7 @@ import { QmpClient } from '../../runners/hypervisor/qmp/client.ts';
 import { describeWith } from '../support/lab-needs.ts';
 import { missingForLibvirt } from '../support/libvirt-stage.ts';
 import { until } from '../support/move-stage.ts';
+import { clearStuckJob, signalQemu, statusOf } from '../support/stuck-job.ts';
 
 const uuid = '0b7e3c1a-52f4-4d0e-9a47-6f1d2c8e5b31';
 
@@ -54,6 +55,8 @@ describeWith("a domain's backup job", missingForLibvirt(), () => {
       <memory unit='MiB'>64</memory><os><type machine='pc'>hvm</type></os><devices><controller type='scsi' model='virtio-scsi'/>
       <disk type='file' device='disk'><driver name='qemu' type='raw'/><source file='${dir}/disk.raw'/>
       <target dev='sda' bus='scsi'/><alias name='ua-sda'/></disk></devices></domain>`);
+    writeFileSync(join(dir, 'plain.xml'), `<domainbackup mode='pull'><server transport='unix' socket='/var/lib/libvirt/qemu/s'/>
+      <disks><disk name='sda' type='file'><scratch file='/var/lib/libvirt/qemu/plain'/></disk></disks></domainbackup>`);
     await host.virsh('create', join(dir, 'domain.xml'), '--paused');
     const libvirt = new Libvirt(host.outside('.'));
     const view = (await observeDomain(libvirt, uuid))!;
@@ -93,8 +96,6 @@ describeWith("a domain's backup job", missingForLibvirt(), () => {
   });
 
   it("fails the guest's write if its scratch file has no space reserved, and that disk is full", async () => {
-    writeFileSync(join(dir, 'plain.xml'), `<domainbackup mode='pull'><server transport='unix' socket='/var/lib/libvirt/qemu/s'/>
-      <disks><disk name='sda' type='file'><scratch file='/var/lib/libvirt/qemu/plain'/></disk></disks></domainbackup>`);
     await host.virsh('backup-begin', uuid, join(dir, 'plain.xml'));
     await fill();
     expect(await failedWrites('0 4M')).toBe(1);
@@ -204,5 +205,20 @@ describeWith("a domain's backup job", missingForLibvirt(), () => {
     await endLeftJob(place);
     expect([await host.virsh('domjobinfo', uuid), ourFiles()]).toEqual([expect.stringContaining('None'), []]);
     expect(readFileSync(join(dir, 'disk.raw')).equals(Buffer.alloc(32 * mib, 7))).toBe(true);
+  });
+
+  it('is reported with a remedy that works if libvirtd crashes as it begins', async () => {
+    await host.virsh('define', join(dir, 'domain.xml'));
+    const name = await host.virsh('domname', uuid);
+    expect(await clearStuckJob(host, name)).toBe(false);
+    await signalQemu(host, name, 'STOP');
+    const begun = host.virsh('backup-begin', uuid, join(dir, 'plain.xml')).catch(String);
+    await expect.poll(() => statusOf(host, name), { timeout: 60_000 }).toContain("async='backup'");
+    await host.restart('KILL', () => signalQemu(host, name, 'CONT'));
+    await begun;
+    expect(await clearStuckJob(host, name)).toBe(true);
+    const { process, disks } = (await observeDomain(place.libvirt, uuid))!;
+    const job = await openBackupJob({ ...place, process: process! }, { ...order(), disks: [{ disk: disks[0]! }] });
+    expect(await job.close()).toBe('intact');
   });
 });

@@ -4,7 +4,7 @@
  * The domain has no guest; QEMU's monitor writes through its devices.
  */
 import { createHash } from 'node:crypto';
-import { chmodSync, copyFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, copyFileSync, rmSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'vitest';
 import type { Point, PointId } from '../../contracts/recovery/repository.ts';
@@ -13,6 +13,7 @@ import { runCommand } from '../../lab/command.ts';
 import type { LibvirtHost } from '../../lab/libvirt/host.ts';
 import { retryOnError } from '../../lib/poll.ts';
 import type { Repository } from '../../lib/repository/repository.ts';
+import { clearStuckJob, signalQemu } from './stuck-job.ts';
 
 export interface HistorySite {
   readonly libvirts: readonly [LibvirtHost, LibvirtHost];
@@ -241,8 +242,7 @@ export class DomainHistory {
       apply();
     })),
     'crash': async () => {
-      const pid = readFileSync(this.libvirt.outside(`run/libvirt/qemu/${this.name}.pid`), 'utf8').trim();
-      await runCommand([...this.libvirt.enter, 'sh', '-c', 'kill -s KILL "$0"', pid]);
+      await signalQemu(this.libvirt, this.name, 'KILL');
       await retryOnError(() => this.#start(), { timeoutMs: 60_000 });
     },
     'save and restore': async () => {
@@ -270,7 +270,11 @@ export class DomainHistory {
       this.#hostIndex = 1 - this.#hostIndex;
       await this.#activateImages();
     },
-    'restart libvirtd': () => this.libvirt.restart(this.#below(2) === 0 ? 'TERM' : 'KILL'),
+    'restart libvirtd': async () => {
+      const signal = this.#below(2) === 0 ? 'TERM' : 'KILL';
+      await this.libvirt.restart(signal);
+      if (signal === 'KILL' && await clearStuckJob(this.libvirt, this.name)) console.info(`${this.name}: a job was stuck`);
+    },
     'another backup tool': () => this.#otherBackup(),
     'kill the runner': () => this.#site.killRunner(this.#hostIndex),
   };

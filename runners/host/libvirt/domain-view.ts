@@ -142,13 +142,16 @@ async function processOf(libvirt: Libvirt, domain: Part, jobInfo: string) {
   return { id: `${number}:${ino}:${mtimeNs}`, directory, job };
 }
 
-/** `domjobinfo` fails while a backup job, also another tool's, is being set up. */
+/**
+ * `domjobinfo` fails while a backup job, also another tool's, is being set up. If libvirtd crashes
+ * meanwhile, the job stays in that state.
+ */
 const whileBackupBegins = {
   timeoutMs: 10_000, intervalMs: 100,
   isTransient: (error: unknown): boolean => isRefusal(error, /backup job data missing/),
 };
 
-/** Null if libvirt has no such domain. Failures: those of `virsh`, and input/invalid. */
+/** Null for an unknown domain. Failures: those of `virsh`, libvirt/job-stuck, input/invalid. */
 export async function observeDomain(libvirt: Libvirt, uuid: string): Promise<DomainView | null> {
   const answers = await retryOnError(() => libvirt.script([
     ['domstate', uuid, '--reason'], ['dumpxml', uuid, '--security-info'],
@@ -156,7 +159,9 @@ export async function observeDomain(libvirt: Libvirt, uuid: string): Promise<Dom
     ['domjobinfo', uuid],
   ], /domain is not running/), whileBackupBegins).catch((error: unknown) => {
     if (isRefusal(error, unknownDomain)) return null;
-    throw error;
+    if (!whileBackupBegins.isTransient(error)) throw error;
+    throw new CodedError('libvirt/job-stuck', `for ${whileBackupBegins.timeoutMs / 1_000} s, `
+      + `\`virsh domjobinfo ${uuid}\` has answered "backup job data missing"`);
   });
   if (answers === null) return null;
   const [state = '', xml = '', definitionXml = '', stats = '', jobInfo = ''] = answers;

@@ -32,7 +32,7 @@ export const retryMs = { first: 500, max: 5_000 };
 const freezeRetryMs = 60_000;
 /** The draft may hold hours of a first copy, so a writer that can go on is kept. */
 const keepWriter = ['repository/unreachable', 'repository/spool-full', 'vmm/timeout',
-  'vmm/protocol', 'libvirt/refused', 'libvirt/unreachable'];
+  'vmm/protocol', 'libvirt/refused', 'libvirt/unreachable', 'libvirt/job-stuck'];
 
 const tenureKeys = ['epoch', 'lastStarted', 'desired', 'owner', 'ceded'] as const;
 
