@@ -16,7 +16,7 @@ export function failuresPage(): string {
     `| \`${code}\` | ${cell(message)} | ${retryable ? 'yes' : 'no'} | ${actor} | `
       + `${exitCodeOfFailure(code as keyof typeof failures)} | ${cell(remedy)} |`);
   return [
-    notice('contracts/failures.ts'), '', '# Failures', '',
+    notice('contracts/failures/table.ts'), '', '# Failures', '',
     'Every error that a process reports has one of these codes. Temporal retries those marked so.',
     'See also [exit codes](cli.md#exit-codes) and',
     '[troubleshooting](../operations/troubleshooting.md).', '',

@@ -14,7 +14,7 @@ const failureFields = { code: text, message: text, detail: text, remedy: text };
 export const failure = z.object(failureFields).meta({ id: 'Failure' });
 const failureOrNull = z.object(failureFields).nullable();
 
-/** RFC 9457, with a code of contracts/failures.ts. */
+/** RFC 9457, with a code of contracts/failures/table.ts. */
 export const problem = z.object({
   type: text, title: text, status: z.int(), detail: text, code: text, remedy: text,
 }).meta({ id: 'Problem' });
