@@ -90,8 +90,11 @@ describe.skipIf(lacking !== null)('layouts', () => {
     };
     const source = await running(layout);
     await expectHuge(source, 'at first');
-    expect(await missedBy(lab, source, layout)).toBe(0);
+    const target = await lab.vmm({ memoryBytes, incoming: true, ...layout });
+    await lab.move({ source, target, memoryBytes, giveUp: true });
     await expectHuge(source, 'cancelled');
+    // This comes second: a source that was verified counts as frozen, and keeps small mappings.
+    expect(await missedBy(lab, source, layout)).toBe(0);
     const second = await goOn(source, layout);
     await expectHuge(second, 'pre-copy');
     await expectHuge(await goOn(second, layout, true), 'post-copy');

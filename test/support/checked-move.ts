@@ -45,7 +45,7 @@ export async function missedBy(
   expect([wrongPageCount, own.wrongPageCount]).toEqual([differing, 0]);
   await tried.target.repair();
   expect(differingPages(source.memoryPath, target.memoryPath)).toBe(0);
-  await tried.source.abort();
+  await tried.source.close();
   await tried.target.close();
   target.kill();
   await source.run('cont');
