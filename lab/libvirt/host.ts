@@ -55,6 +55,8 @@ export interface LibvirtHost {
   virsh(...words: readonly string[]): Promise<string>;
   /** The words before a command that sees its files and processes, and keeps its network. */
   readonly enter: readonly string[];
+  /** `pid` is as the daemon sees it. */
+  kill(pid: string, signal: string): Promise<void>;
   /** Ends the daemon with that signal and starts it again after `meanwhile`. Its guests go on. */
   restart(signal: 'TERM' | 'KILL', meanwhile?: () => Promise<void>): Promise<void>;
   /** Kills the daemon and its guests. */
@@ -110,13 +112,16 @@ export async function startLibvirtHost(options: LibvirtHostOptions): Promise<Lib
     ['nsenter', `--mount=${namespaces}/mnt`, `--pid=${namespaces}/pid_for_children`, '--'];
   const virsh = async (...words: readonly string[]): Promise<string> =>
     (await runCommand(['virsh', '-c', uri, ...words], { timeoutMs: commandMsMax })).trim();
+  const kill: LibvirtHost['kill'] = async (pid, signal) => {
+    await runCommand([...enter, 'sh', '-c', 'kill -s "$0" "$1"', signal, pid]);
+  };
   const restart: LibvirtHost['restart'] = async (signal, meanwhile = async () => undefined) => {
     for (const flag of ['run/hold', 'run/restart']) await writeFile(outside(flag), '');
     const pid = await readFile(outside('run/libvirtd.pid'), 'utf8');
-    await runCommand([...enter, 'sh', '-c', 'kill -s "$0" "$1"', signal, pid.trim()]);
+    await kill(pid.trim(), signal);
     await meanwhile().finally(() => rm(outside('run/hold')));
     await pollUntil(() => !existsSync(outside('run/restart')), { timeoutMs: startMsMax });
     await retryOnError(() => virsh('list'), { timeoutMs: startMsMax });
   };
-  return { uri, outside, end, enter, virsh, restart };
+  return { uri, outside, end, enter, virsh, kill, restart };
 }

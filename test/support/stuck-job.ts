@@ -1,7 +1,6 @@
 /** The backup job that libvirt keeps if its daemon is killed as the job begins. */
 import { readFileSync } from 'node:fs';
 import { hasCode } from '../../client/failure-of-error.ts';
-import { runCommand } from '../../lab/command.ts';
 import type { LibvirtHost } from '../../lab/libvirt/host.ts';
 import { observeDomain } from '../../runners/host/libvirt/domain-view.ts';
 import { Libvirt } from '../../runners/host/libvirt/virsh.ts';
@@ -12,7 +11,7 @@ export const statusOf = (host: LibvirtHost, domain: string): string =>
 
 export async function signalQemu(host: LibvirtHost, domain: string, signal: string): Promise<void> {
   const [, pid = ''] = /<domstatus .*pid='(\d+)'/.exec(statusOf(host, domain)) ?? [];
-  await runCommand([...host.enter, 'sh', '-c', 'kill -s "$0" "$1"', signal, pid]);
+  await host.kill(pid, signal);
 }
 
 /** Follows the remedy of libvirt/job-stuck if the domain has that failure, and says whether it had. */
