@@ -196,6 +196,8 @@ export class EngineLab {
   readonly dir: string = mkdtempSync('/dev/shm/nc-engine-');
   readonly engine: MemoryEngine = openMemoryEngine();
   readonly #vmms: Vmm[] = [];
+  /** The listener closes the targets. */
+  readonly #sources: SourceSession[] = [];
   #tls: readonly LaneTls[] = [];
   #listener: LaneListener | undefined;
   readonly #huge: string | null;
@@ -269,6 +271,7 @@ export class EngineLab {
       postCopy: options.postCopy, balloon: true, deadlineMs: 120_000, offersPages: false,
       rdma: null, exactness: 'after-resume', pathMode: null, planted: null,
     });
+    this.#sources.push(source);
     return { source, target, incomingSocket, deviceSocket };
   }
 
@@ -334,6 +337,7 @@ export class EngineLab {
 
   async close(): Promise<void> {
     this.#vmms.forEach((vmm) => vmm.kill());
+    await Promise.all(this.#sources.map((source) => source.close()));
     await this.#listener?.close();
     // Killed VMMs may hold their files a moment longer.
     if (this.#huge !== null) execFileSync('umount', ['-l', this.dir]);
