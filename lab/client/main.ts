@@ -95,8 +95,9 @@ async function connectGuest(settings: ClientSettings, meter: GapMeter): Promise<
   }
 }
 
-/** A Redis that has just booted refuses reads until it has loaded its data. */
-const loadingMsMax = 60_000;
+/** After a boot, Redis answers later than the witness: by half a minute on a busy machine. */
+const onceRedisAnswers = <T>(read: () => Promise<T>): Promise<T> =>
+  retryOnError(read, { timeoutMs: 120_000, intervalMs: 200 });
 
 async function run(settings: ClientSettings): Promise<void> {
   const echo = new GapMeter();
@@ -119,9 +120,9 @@ async function run(settings: ClientSettings): Promise<void> {
       case 'stop': await writer.stop(); return {};
       case 'mark': echo.mark(); redis.mark(); return {};
       case 'report': return report();
-      case 'read-back-after-boot': return await writer.readBackAfterBoot();
-      case 'lost-write-times': return { times: await retryOnError(
-        () => writer.lostWriteTimes(), { timeoutMs: loadingMsMax, intervalMs: 200 }) };
+      case 'read-back-after-boot': return await onceRedisAnswers(() => writer.readBackAfterBoot());
+      case 'lost-write-times':
+        return { times: await onceRedisAnswers(() => writer.lostWriteTimes()) };
       case 'probe': return { status: await probe(at) };
       case 'await-answer': return { status: await awaitAnswer(at, command.timeoutMs ?? 0) };
       case 'read-back': return await writer.readBack();

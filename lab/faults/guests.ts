@@ -5,7 +5,6 @@ import { vmName } from '../../contracts/identity.ts';
 import type { VmName } from '../../contracts/identity.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
 import { mib } from '../../contracts/units.ts';
-import { pollUntil } from '../../lib/poll.ts';
 import { specOf } from '../bench/engines/direct.ts';
 import { loadRequest } from '../bench/measure.ts';
 import type { GuestLoad } from '../bench/measure.ts';
@@ -100,9 +99,7 @@ export async function lookAt(
   if (now === null) return { selfCheckFailures: 0, counterWentBack: false, lostWrites: 0 };
   await outside.stopWriting();
   if (now.bootId !== before.bootId) {
-    // The witness of a booting guest answers before its Redis does.
-    const read = await pollUntil(() => within(outside.readBackAfterBoot(), readMsMax),
-      { timeoutMs: readMsMax });
+    const read = await within(outside.readBackAfterBoot(), bootMsMax);
     // It has stamped its disk meanwhile, which the copy before it may have had as well.
     const last = await outside.awaitAnswer(readMsMax);
     return {

@@ -62,8 +62,7 @@ describeInLab('a site that is lost', () => {
       const status = await client.probe();
       return status !== null && status.bootId !== bootId ? true : null;
     }, 120_000);
-    const read = await until('its database answers', () =>
-      client.readBackAfterBoot().catch(() => null), 60_000);
+    const read = await client.readBackAfterBoot();
     const answeredAtMs = Date.now();
     expect(read.lostWrites, 'acknowledged writes that are gone').toBe(0);
     expect(read.ackedWrites).toBeGreaterThan(20);

@@ -33,7 +33,5 @@ export async function untilServedAnew(
     const status = await client.probe();
     return status !== null && status.bootId !== first.bootId ? status : null;
   }, 90_000);
-  const read = await until('its database answers', () =>
-    client.readBackAfterBoot().catch(() => null), 60_000);
-  return { boot, read };
+  return { boot, read: await client.readBackAfterBoot() };
 }
