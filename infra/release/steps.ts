@@ -101,7 +101,8 @@ const randomisedSteps: readonly Step[] = [
   ...victims.map((victim) => campaign(victim, runsPerVictim, `--victim ${victim}`)),
   campaign('ledger-group', runsPerVictim, '--victim ledger --ledger-members 3'),
   { name: 'faults/link', command: `faults link --total 100 ${kept}` },
-  campaign('sites', 25, 'sites'),
+  // Its four sites saturate two cores, and starve the guest of any other campaign.
+  { ...campaign('sites', 25, 'sites'), sharesMachine: false },
   ...Array.from({ length: 10 }, (_, at) => campaign(`recovery-${at + 1}`, 10, 'recovery')),
 ];
 
@@ -116,6 +117,6 @@ export const releaseSteps = (root: string): Step[] => [
   { name: 'gate', command: 'ready' },
   ...testSteps(root),
   ...languages.map((one) => ({ name: `coverage/${one}`, command: `coverage ${one}` })),
-  ...randomisedSteps.map((step) => ({ ...step, testFiles: [], sharesMachine: true })),
+  ...randomisedSteps.map((step) => ({ sharesMachine: true, ...step, testFiles: [] })),
   ...measurements.map((step) => ({ ...step, testFiles: [] })),
 ];
