@@ -78,6 +78,8 @@ export class RedisWriter {
 
   /** Reads back every acknowledged write, removes the keys, and starts a new count. */
   async readBack(): Promise<ReadBack> {
+    // Redis answers in order, so this waits for writes that a stalled connection still holds.
+    await this.#client.ping().catch(() => (this.#lost = true));
     let lostWrites = 0;
     for (const part of this.#parts()) {
       try {

@@ -22,8 +22,11 @@ export const guestDiskBytes = 64 * mib;
 const guestPatternText = '16M';
 /** A guest boots in 5 s on a quiet machine, in more than a minute beside others and a build. */
 const bootMsMax = 180_000;
-/** To read back what was acknowledged, ms. */
-const readMsMax = 30_000;
+/**
+ * Above TCP's longest wait before a retransmission, 120 s. A stop of 20 s counts as a round trip,
+ * after which a segment that the switchover has lost was seen to wait for 52 s.
+ */
+const readBackMsMax = 150_000;
 /** Temporal's client repeats a call ten times, ever more slowly. */
 const clientRetriesMsMax = 120_000;
 
@@ -101,7 +104,7 @@ export async function lookAt(
   if (now.bootId !== before.bootId) {
     const read = await within(outside.readBackAfterBoot(), bootMsMax);
     // It has stamped its disk meanwhile, which the copy before it may have had as well.
-    const last = await outside.awaitAnswer(readMsMax);
+    const last = await outside.awaitAnswer(30_000);
     return {
       selfCheckFailures: last?.selfCheckFailures ?? Number.NaN, counterWentBack: false,
       lostWrites: read?.lostWrites ?? Number.NaN,
@@ -109,7 +112,7 @@ export async function lookAt(
   }
   await within(outside.witness({ op: 'stop' }), 10_000);
   const after = await within(outside.witness({ op: 'verify' }), 40_000);
-  const readBack = await within(outside.readBack(), readMsMax);
+  const readBack = await within(outside.readBack(), readBackMsMax);
   return {
     selfCheckFailures: after?.selfCheckFailures ?? Number.NaN,
     counterWentBack: (after ?? now).counter <= before.counter,
