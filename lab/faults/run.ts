@@ -204,10 +204,11 @@ export class FaultRun {
       });
       first.release();
     }
-    const reached = await this.#reach(migration, guest, held);
+    const isHeld = await this.#reach(migration, guest, held);
     this.#clock.end('reach');
     const [changes, place] = await Promise.all([
       this.#cluster.changesOf(vm), placeOfMove(client, migration)]);
+    const reached = isHeld && (way !== null || !await this.#isTakenBack(migration));
     let twice: string | null = null;
     let took = true;
     let sentByFault: Promise<number> | null = null;
@@ -235,6 +236,12 @@ export class FaultRun {
       migration, reached, faultEndMs, twice, took, changes: changes.end(), place,
       sentByFault: await (sentByFault ?? this.#sentBytes()),
     };
+  }
+
+  /** A source takes its VM back from a target that is held too long, which ends the phase. */
+  async #isTakenBack(migration: MigrationId): Promise<boolean> {
+    const end = await this.#cluster.ledger.migrationEnd(migration);
+    return end === 'aborted' || end === 'reverted';
   }
 
   /** The runner removes a settled source by itself, and an earlier run may have killed a guard. */
