@@ -300,6 +300,7 @@ function stage(faults: Faults = {}) {
       await step('stop');
       return { eventMs: ledger.wallMs };
     },
+    requireRoom: async () => undefined,
     copying: () => undefined,
     moveOver: () => undefined,
     sendDeviceState: async () => {
@@ -674,6 +675,13 @@ describe('the hand-over', () => {
     expect(await scene.outcome()).toMatchObject({ kind: 'failed', resumed: true });
     expect([...scene.running]).toEqual([h1]);
     expect(scene.ledger.entry()).toMatchObject({ phase: 'owned', owner: h1 });
+  });
+
+  test('a start is declined although the target cannot note that', async () => {
+    const scene = stage({ failing: 'target-resume', refused: 'h2:note-declining' });
+    expect(await scene.outcome()).toMatchObject({ kind: 'failed', resumed: true });
+    expect(scene.trace).toContain('h2:note-declining');
+    expect([...scene.running]).toEqual([h1]);
   });
 
   test('a ledger that was away gives the target its time again', async () => {

@@ -393,7 +393,11 @@ export class TargetMigration {
     if (committed && neverRan && this.#evidence === undefined) {
       // A runner that comes after this one knows only of a start whose VMM is gone.
       await world.note(vm, {
-        version: 1, migration, side: 'target', epoch, peer: source, stage: 'declining' });
+        version: 1, migration, side: 'target', epoch, peer: source, stage: 'declining',
+      }).catch((unwritten: unknown) => {
+        // A full disk may be why the start failed, and the source's memory depends on the decline.
+        log.error({ error: String(unwritten) }, 'the decline could not be noted');
+      });
       await declineStart(world, {
         vm, migration, epoch: epoch + 1, incarnation: vmm.incarnation });
     }
