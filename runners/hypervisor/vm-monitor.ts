@@ -48,11 +48,18 @@ export class VmMonitor {
     return runStateOf(status);
   }
 
+  /** Fails with disk/full if a write has paused the VM. A silent VMM passes. */
+  async requireRoom(): Promise<void> {
+    const reply = await this.qmp.execute('query-status', { reply: statusReply }).catch(() => null);
+    if (reply !== null) refuseFullDisk(reply.status);
+  }
+
   /**
    * Stops the vCPUs and resolves after the command's reply, when all guest block I/O is drained and
    * flushed. The stamp is that of the STOP event. The drain waits for a mirror's writes in flight,
    * and the VMM is unresponsive meanwhile; if the peer hangs, `cutMirror` fails the mirror and ends
-   * the wait. Fails with vm/not-running unless the VM is running.
+   * the wait. Fails with disk/full if a write has paused the VM, and with vm/not-running if it is
+   * not running for another reason.
    */
   async stopVcpus(timeoutMs: number = stopTimeoutMs): Promise<VcpuStamp> {
     return this.#switchVcpus({ command: 'stop', event: 'STOP', timeoutMs });
@@ -88,10 +95,11 @@ export class VmMonitor {
     if (seen !== undefined) return stampOf(seen);
     // Events go out before the answer of the command that caused them; one more round trip proves
     // that there was none, i.e. that the VM was in that state already.
-    await this.qmp.execute('query-status', { reply: statusReply });
+    const { status } = await this.qmp.execute('query-status', { reply: statusReply });
     const [late] = this.qmp.seenSince(event, mark);
-    if (late === undefined) throw new CodedError('vm/not-running', `${command} changed nothing`);
-    return stampOf(late);
+    if (late !== undefined) return stampOf(late);
+    refuseFullDisk(status);
+    throw new CodedError('vm/not-running', `${command} changed nothing: QEMU reports ${status}`);
   }
 
   /**
@@ -207,6 +215,13 @@ export class VmMonitor {
     const reply = await this.qmp.execute('query-migrate', { reply: migrateReply });
     return new CodedError('engine/failed', reply['error-desc'] ?? `device state ${reply.status}`);
   }
+}
+
+/** By default QEMU pauses only for a write without room, and passes other errors to the guest. */
+function refuseFullDisk(status: string): void {
+  if (status !== 'io-error') return;
+  throw new CodedError('disk/full', 'the VM is paused, because the storage of its disks has no '
+    + 'room for a write; it resumes by itself once there is room');
 }
 
 const ends = ['completed', 'failed', 'cancelled'];

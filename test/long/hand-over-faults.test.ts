@@ -28,18 +28,37 @@ const cells: readonly Cell[] = [
   { victim: 'source-runner', phase: 'target/declined/after', fault: 'sigkill' },
 ];
 
+async function recordsOf(cell: Cell): Promise<RunRecord[]> {
+  const records: RunRecord[] = [];
+  await runCampaign({
+    cells: [cell], baselineBytes: 0, keepLogsAt: null, tell: () => undefined,
+    onLab: () => undefined, interrupted: new AbortController().signal,
+    onRecord: (record) => {
+      records.push(record);
+      console.info(`${nameOfCell(cell)}: ${record.outcome} (${record.told}), answers `
+        + `${record.recoveredMs} ms after the fault`);
+    },
+  });
+  return records;
+}
+
 describeInLab('a fault in the hand-over', () => {
   it.each(cells)('$victim $fault at $phase: completed', async (cell) => {
-    const records: RunRecord[] = [];
-    await runCampaign({
-      cells: [cell], baselineBytes: 0, keepLogsAt: null, tell: () => undefined,
-      onLab: () => undefined, interrupted: new AbortController().signal,
-      onRecord: (record) => {
-        records.push(record);
-        console.info(`${nameOfCell(cell)}: ${record.outcome} (${record.told}), answers `
-          + `${record.recoveredMs} ms after the fault`);
-      },
-    });
-    expect(records).toMatchObject([{ outcome: 'completed', violations: [], guestVerified: true }]);
+    expect(await recordsOf(cell))
+      .toMatchObject([{ outcome: 'completed', violations: [], guestVerified: true }]);
+  });
+
+  it('names the full disk that has paused the guest, which then resumes on the source', async () => {
+    const records =
+      await recordsOf({ victim: 'source-host', phase: 'source/copy-disk/before', fault: 'disk-full' });
+    expect(records).toMatchObject([{
+      outcome: 'stayed', violations: [], guestVerified: true,
+      told: expect.stringMatching(/^failed: disk\/full/),
+    }]);
+  });
+
+  it('does not take a stalled guard for a QEMU that has exited', async () => {
+    expect(await recordsOf({ victim: 'source-guard', phase: 'source/gate/before', fault: 'sigstop-20s' }))
+      .toMatchObject([{ took: true, violations: [], guestVerified: true }]);
   });
 });

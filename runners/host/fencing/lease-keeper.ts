@@ -14,10 +14,17 @@ import type { Acceptance, Ledger, VmEntry } from '../../../contracts/ownership.t
 import type { Hypervisor } from '../../hypervisor/hypervisor.ts';
 import { proposeUntilAnswered } from '../migration/ledger-steps.ts';
 
-/** The guard answers from memory; longer means that it is gone, ms. */
+/** The guard answers from memory; longer means that it has stalled, ms. */
 const guardTimeoutMs = 1_000;
 const answerBytesMax = 4_096;
 const askAgainMs = 100;
+
+/** Not vmm/gone: the VMM still exists, and goes on once its guard does. */
+export class SilentGuard extends CodedError {
+  constructor(socketPath: string) {
+    super('vmm/timeout', `${socketPath}: the VM's guard did not answer in ${guardTimeoutMs} ms`);
+  }
+}
 
 /** Version of the guard protocol; a guard may be older than this runner. */
 const guardVersion = 1;
@@ -35,7 +42,7 @@ export type GuardCall = (
 export const callGuard: GuardCall = (socketPath, command) => new Promise((resolve, reject) => {
   const socket = connect(socketPath);
   let text = '';
-  socket.setTimeout(guardTimeoutMs, () => socket.destroy(new Error('the guard does not answer')));
+  socket.setTimeout(guardTimeoutMs, () => socket.destroy(new SilentGuard(socketPath)));
   socket.setEncoding('utf8');
   socket.on('data', (chunk: string) => {
     text += chunk;
@@ -52,6 +59,10 @@ export const callGuard: GuardCall = (socketPath, command) => new Promise((resolv
   socket.on('close', () => reject(new Error('the guard closed the connection')));
   socket.write(`${JSON.stringify({ version: guardVersion, ...command })}\n`);
 });
+
+/** Whether an expired lease has stopped the VMM, which then answers nothing; null if unknown. */
+export const isLeasePaused = (guardSocket: string): Promise<boolean | null> =>
+  callGuard(guardSocket, { status: {} }).then((one) => one.leasePaused === true, () => null);
 
 /** Milliseconds since boot, time in suspend included: the clock of leases. 10 ms fine. */
 export async function boottimeMs(): Promise<number> {
@@ -176,6 +187,7 @@ export class LeaseKeeper {
       try {
         return await this.#options.callGuard(guardSocket, command);
       } catch (error) {
+        if (error instanceof SilentGuard) throw error;
         throw new CodedError('vmm/gone', `the guard of ${vm}: ${(error as Error).message}`, error);
       }
     };

@@ -11,7 +11,7 @@ import type { NicSpec } from '../../../contracts/runner.ts';
 import { disconnectedPath, readRestoreRecord } from '../../hypervisor/disk/restore-record.ts';
 import type { Hypervisor } from '../../hypervisor/hypervisor.ts';
 import { askGuestAgent } from '../../hypervisor/qmp/guest-agent.ts';
-import { callGuard } from '../fencing/lease-keeper.ts';
+import { isLeasePaused } from '../fencing/lease-keeper.ts';
 import { frozenFlagPath } from '../recovery/replication/guest-freeze.ts';
 import { findPath, probeNetwork, type CheckResult, type ProbePath } from './network-probe.ts';
 import { countSent, listenMs, testPath } from './path-test.ts';
@@ -132,8 +132,7 @@ export class GuestChecks {
     if (existsSync(frozenFlagPath(paths))) return unknown('it is frozen for a recovery point');
     if (existsSync(disconnectedPath(paths))) return unknown('its network is disconnected');
     if (await readRestoreRecord(paths) !== null) return unknown('its disks are being restored');
-    const isPaused = (): Promise<boolean | null> => callGuard(paths.guardSocket, { status: {} })
-      .then((one) => one.leasePaused === true, () => null);
+    const isPaused = (): Promise<boolean | null> => isLeasePaused(paths.guardSocket);
     const pause = await isPaused();
     if (pause !== false) return unknown(pause ? 'its lease has expired' : 'its VMM does not run');
     try {

@@ -129,7 +129,8 @@ export class IncomingMigrations {
       await this.#vms.retire(input.vm);
       // Commit gives it the next epoch.
       const ahead = { running: input.running, epoch: input.epoch + 1, origin: entry };
-      await withNewVmm(this.#context, ahead, (vmm) => this.#make(input, images, vmm));
+      await withNewVmm(this.#context, ahead, (vmm) => this.#make(input, images, vmm))
+        .catch((error: unknown): never => { throw ofTarget(error); });
       return endpointOf(session);
     });
   }

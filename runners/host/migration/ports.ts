@@ -31,6 +31,8 @@ export interface SourceVmm {
   sendDeviceState(socketPath: string): Promise<void>;
   /** cont, also after the device state has left. Resolves with the RESUME event. */
   resume(): Promise<Stamped>;
+  /** Fails with disk/full if a write has paused the VM. */
+  requireRoom(): Promise<void>;
   /** Memory is copied from now on, beside the running guest. */
   copying(): void;
   /** Signals that the migration no longer waits for this VMM, wherever the VM runs. */

@@ -98,6 +98,7 @@ export function sourceVmm(place: SourcePlace): SourceVmm {
       await calmVmm(place.vmmPid);
       return stamped(stamp);
     },
+    requireRoom: () => place.monitor.requireRoom(),
     copying: () => cpu.raise('copy'),
     moveOver: () => {
       cpu.calm();

@@ -1,8 +1,9 @@
 import { expect, test } from 'vitest';
 import { CodedError, failureReport } from '../../../../contracts/failures.ts';
 import type { FailureReport } from '../../../../contracts/failures.ts';
+import { SilentGuard } from '../../fencing/lease-keeper.ts';
 import {
-  giveUpCause, lostWithLink, lostWithRunner, targetCause, unlessVmmEnded, whyTakenBack,
+  giveUpCause, lostWithLink, lostWithRunner, ofTarget, targetCause, unlessVmmEnded, whyTakenBack,
 } from './give-up-cause.ts';
 
 const broken = new CodedError('link/refused', 'the target expects no such move');
@@ -88,4 +89,9 @@ test('what broke with the VMM of a source is called by its end, and only that', 
   expect(await unlessVmmEnded(lost, Promise.resolve(gone))).toBe(gone);
   expect(await unlessVmmEnded(lost, new Promise(() => undefined))).toBe(lost);
   expect(await unlessVmmEnded(late, Promise.resolve(gone))).toBe(late);
+});
+
+test('a target whose guard has stalled is replaced, but not one whose QEMU is only slow', () => {
+  expect(ofTarget(new SilentGuard('guard.sock')).code).toBe('migration/target-gone');
+  expect(ofTarget(new CodedError('vmm/timeout', 'cont')).code).toBe('vmm/timeout');
 });

@@ -3,6 +3,7 @@ import { CodedError, failureReport, type FailureReport } from '../../../../contr
 import { codedErrorOf } from '../../../../contracts/foreign-errors.ts';
 import type { MigrationPolicy, SessionOutcome } from '../../../../contracts/migration.ts';
 import type { ConvergenceDecision } from '../../../data-plane/sessions.ts';
+import { SilentGuard } from '../../fencing/lease-keeper.ts';
 
 /** A target that gives up ends its VMM before it says why, ms. */
 export const targetReasonMs = 2_000;
@@ -47,8 +48,10 @@ export async function giveUpCause(error: unknown, target: {
 /** Maps an error at the target: the exit of its waiting VMM is not the end of the VM. */
 export function ofTarget(error: unknown): CodedError {
   const coded = codedErrorOf(error);
-  if (coded.code !== 'vmm/gone' && coded.code !== 'vm/stopped-itself') return coded;
-  return new CodedError('migration/target-gone', coded.detail, coded);
+  // A new VMM gets a new guard, so a retry helps against a stalled one too.
+  const isGone = coded.code === 'vmm/gone' || coded.code === 'vm/stopped-itself'
+    || coded instanceof SilentGuard;
+  return isGone ? new CodedError('migration/target-gone', coded.detail, coded) : coded;
 }
 
 /** Like `ofTarget`, but checks the VMM first: its disks fail before its exit is noticed. */

@@ -256,6 +256,8 @@ export class SourceMigration {
     let decision: ConvergenceDecision;
     try {
       await this.syncDisks();
+      // QEMU's own migration would hide why the VM is paused.
+      await this.#interruption.race(vmm.requireRoom());
       this.#phase = 'memory';
       this.#memoryBegunMs = this.#options.world.nowMs();
       log.info({ phase: 'memory' }, 'copying memory');
@@ -333,7 +335,15 @@ export class SourceMigration {
     const { world, vmm, log, session } = this.#options;
     this.#stopped = true;
     const stop = await cutIfTargetStalls(
-      unlessGivenAway(this.#options, vmm.stop()), session, () => this.#cutDisks());
+      unlessGivenAway(this.#options, vmm.stop()), session, () => this.#cutDisks(),
+    ).catch((error: unknown) => {
+      if (error instanceof CodedError && error.code === 'disk/full') return error;
+      throw error;
+    });
+    if (stop instanceof CodedError) {
+      this.#stopped = false;
+      return this.#giveUpRunning(stop);
+    }
     const stoppedMs = world.nowMs();
     let record: TransferRecord | null = null;
     try {
