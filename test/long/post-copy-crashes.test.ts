@@ -2,7 +2,9 @@
  * Runners that are killed while the guest runs at the target without all of its pages: whoever
  * comes after them goes on, the guest answers again, and nothing of it is stale or lost.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
+import { timing } from '../../contracts/limits.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { completed, MoveStage, stageMsMax } from '../support/move-stage.ts';
 import type { StageGuest } from '../support/move-stage.ts';
@@ -36,4 +38,22 @@ describeInLab('kill -9 in post-copy', () => {
         expect(stage.process(`host-${hosts[side].name}`).log()).toMatch(wanted);
       }
     });
+
+  it.each([
+    { side: 'source', octet: 131, goesOn: 'the frozen image is served again' },
+    { side: 'target', octet: 132, goesOn: 'post-copy goes on' },
+  ] as const)('of the runner of $side, until the lease has stopped its QEMU', async ({ side, octet, goesOn }) => {
+    const leased = await stage.guest({ name: `leased-${side}`, octet, failover: 'automatic' });
+    const { before, hosts, outcome } = await moveToPostCopy(leased);
+    const name = `host-${hosts[side].name}`;
+    const runner = stage.process(name);
+    await runner.kill();
+    await sleep(timing.leaseTtlMs + 2_000);
+    await stage.restart(runner);
+    await expect.poll(() => stage.process(name).log(), { timeout: 30_000 })
+      .toMatch(new RegExp(`"${leased.vm}".*${goesOn}`));
+    await completed(outcome);
+    await leased.expectAt(hosts.target, before, 1);
+    await leased.discard();
+  });
 });

@@ -10,6 +10,7 @@ import { timing } from '../../../contracts/limits.ts';
 import type { StepInput } from '../../../contracts/migration.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
 import { bytes, bytesPerSecond, millis, pages } from '../../../contracts/units.ts';
+import { isLeasePaused } from '../fencing/lease-keeper.ts';
 import type { HostContext } from '../host-context.ts';
 import { reportLostImage } from '../incoming/lost-image.ts';
 import { readEntry } from '../migration/ledger-steps.ts';
@@ -58,8 +59,10 @@ export class FrozenImages {
       || note?.migration !== migration || memoryPath === null) {
       throw new CodedError('internal', `no note leads from the frozen image of ${vm}`);
     }
-    // Without its VMM nobody writes to the image either.
-    if (look.runState !== 'paused' && look.runState !== 'stopped') {
+    // Without its VMM nobody writes to the image either, and the source's lease ends after Commit.
+    const isFrozen = look.runState === 'paused' || look.runState === 'stopped'
+      || await isLeasePaused(hypervisor.paths(vm).guardSocket) === true;
+    if (!isFrozen) {
       throw new CodedError('vm/not-running', `the frozen image of ${vm} is ${look.runState}`);
     }
     const isThere = await access(memoryPath).then(() => true, () => false);
