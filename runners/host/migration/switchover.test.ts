@@ -684,6 +684,13 @@ describe('the hand-over', () => {
     expect([...scene.running]).toEqual([h1]);
   });
 
+  test('a source that cannot note the hand-over still completes it', async () => {
+    const scene = stage({ failing: 'h1:note-handed-over' });
+    expect(await scene.outcome()).toMatchObject({ kind: 'handed-over' });
+    expect(scene.trace).toContain('h1:note-handed-over');
+    expect([...scene.running]).toEqual([h2]);
+  });
+
   test('a ledger that was away gives the target its time again', async () => {
     // The target's connection is back 300 ms after the source's.
     const scene = stage({ silenceMs: { h1: 5_000, h2: 5_300 } });

@@ -431,7 +431,10 @@ export class SourceMigration {
   }): Promise<SessionOutcome> {
     const { world, vm, gates, session, disks, log } = this.#options;
     await gates.closeNics();
-    await world.note(vm, sourceNote(this.#options, 'handed-over'));
+    // The guest may lack pages that only this session sends; the last note leads to them too.
+    await world.note(vm, sourceNote(this.#options, 'handed-over')).catch((error: unknown) => {
+      log.error({ error: String(error) }, 'the switchover could not be noted');
+    });
     const message = await this.#runningMessage();
     const { missingPageCount: missing } = facts.record;
     const figures = transferStats({
