@@ -149,7 +149,7 @@ export interface VmGates {
   /**
    * A VM with `failover: automatic` is bound to a lease of this epoch, counted from now; others are
    * left alone. Has to resolve before the first instruction. Waits out a silent ledger. Failures:
-   * ownership/refused, vmm/gone (no guard).
+   * ownership/refused, vmm/gone (no guard), vmm/timeout (a silent one).
    */
   bindLease(epoch: number): Promise<void>;
   /** Puts the ledger's present firewall rules on the taps, so that `openNics` need not. */

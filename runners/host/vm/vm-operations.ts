@@ -20,6 +20,7 @@ import { disconnectedPath } from '../../hypervisor/disk/restore-record.ts';
 import type { Heir } from '../../hypervisor/hypervisor.ts';
 import type { VmMonitor } from '../../hypervisor/vm-monitor.ts';
 import { holdsNamesake, refuseNamesake } from '../../hypervisor/disk/vm-origin.ts';
+import { isLeasePaused } from '../fencing/lease-keeper.ts';
 import type { HostContext } from '../host-context.ts';
 import { exitText } from './lost-vms.ts';
 import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
@@ -134,7 +135,17 @@ export class VmOperations {
       const monitor = await hypervisor.monitor(vm);
       return this.#run(entry, identity.incarnation, identity.imageStamp, monitor);
     }
+    if (look.runState === 'failed' && await this.#isFencedSource(vm, identity.imageStamp)) {
+      return this.#run(entry, identity.incarnation, identity.imageStamp, null);
+    }
     return this.startCold(entry);
+  }
+
+  /** Whether a switchover paused this image, and its lease then ended and silenced the VMM. */
+  async #isFencedSource(vm: VmName, imageStamp: number | null): Promise<boolean> {
+    const note = await this.#context.readNote(vm);
+    return note?.side === 'source' && note.stage !== 'open' && note.epoch === imageStamp
+      && await isLeasePaused(this.#context.hypervisor.paths(vm).guardSocket) === true;
   }
 
   /** Runs the paused image of `entry`, last run under `imageStamp`. Failure: ownership/refused. */
@@ -220,9 +231,9 @@ export class VmOperations {
     }
   }
 
-  /** Gate, Started, stamp, lease, cont, network. */
+  /** Gate, Started, stamp, lease, cont, network. `known` is null if only a lease wakes the VMM. */
   async #run(
-    entry: VmEntry, running: Incarnation, imageStamp: number | null, monitor: VmMonitor,
+    entry: VmEntry, running: Incarnation, imageStamp: number | null, known: VmMonitor | null,
   ): Promise<{
     readonly runState: VmRunState; readonly incarnation: Incarnation; readonly epoch: number;
   }> {
@@ -239,6 +250,7 @@ export class VmOperations {
     if (!verdict.accepted) throw new CodedError('ownership/refused', verdict.reason);
     await hypervisor.stampImage({ vm, epoch });
     await gates.bindLease(epoch);
+    const monitor = known ?? await hypervisor.monitor(vm);
     await monitor.cont();
     if (!isQuarantined(entry)) await gates.openNics();
     // Switches may know it at another host, and a guest that only answers would not tell them.
