@@ -77,7 +77,7 @@ export class OutsideClient {
   async readBack(): Promise<ReadBack> {
     return await this.#ask({ op: 'read-back' }, readBackMsMax) as unknown as ReadBack;
   }
-  /** The same for a guest that has booted again: waits for its Redis, and connects anew. */
+  /** The same for a guest that has rebooted: waits for its Redis, and reconnects. */
   async readBackAfterBoot(): Promise<ReadBack> {
     return await this.#ask({ op: 'read-back-after-boot' }, readBackMsMax) as unknown as ReadBack;
   }
