@@ -15,6 +15,8 @@ import { completed, MoveStage, stageMsMax, until } from '../support/move-stage.t
 import type { StageGuest } from '../support/move-stage.ts';
 
 const slow = { bandwidthBytesPerSecond: 4_000_000 };
+/** At `slow` the copy ends in 10 to 20 s, which a busy machine needs to restart or shut down. */
+const crawl = { kind: 'set-bandwidth', bandwidthBytesPerSecond: 200_000 } as const;
 /** A guest of these takes 12 s. */
 const brisk = { bandwidthBytesPerSecond: 16_000_000 };
 
@@ -84,6 +86,7 @@ describeInLab('a move and kill -9', () => {
     const { migration, outcome } = await stage.move({
       vm: guest.vm, target: target.name, policy: slow });
     await stage.untilSent(migration);
+    await stage.command(migration, crawl);
     await stage.killAndRestart('control');
     // The new worker takes commands for the move that it did not start.
     await stage.command(migration, { kind: 'set-bandwidth', bandwidthBytesPerSecond: 0 });
@@ -107,6 +110,7 @@ describeInLab('a move and kill -9', () => {
     const { migration, outcome } = await stage.move({
       vm: guest.vm, target: target.name, policy: slow });
     await stage.untilSent(migration);
+    await stage.command(migration, crawl);
     const button = await QmpClient.connect({
       socketPath: observerSocketOf(stage.lab, source, guest.vm) });
     await button.execute('system_powerdown');
