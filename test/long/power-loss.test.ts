@@ -118,7 +118,7 @@ describeWith('a power cut', missing, () => {
     const monitor = await target.createTarget({ running, incarnation, epoch: 2 });
     const vmm = targetVmm({
       hypervisor: target, monitor, vm, incarnation, vmmPid: await target.vmmPid(vm) ?? 0,
-      holdDirectory: null, hasDisks: false, trackWrites: async () => {}, heir: async () => {},
+      holdDirectory: null, hasDisks: false, trackWrites: async () => {}, heir: async () => {}, log: console,
     });
     await Promise.all([from.prepareMigration(), monitor.armIncoming(paths.incomingSocket)]);
     for (const folder of [paths.directory, paths.runDirectory]) chmodSync(folder, 0o711);

@@ -189,7 +189,7 @@ export class IncomingMigrations {
           world, gates,
           vmm: targetVmm({
             hypervisor, monitor, vm, incarnation, vmmPid: look.vmmPid, hasDisks: disks.length > 0,
-            holdDirectory: config.holdDirectory,
+            holdDirectory: config.holdDirectory, log,
             trackWrites: this.#context.replication.arrivalOf(vm, migration),
             // Its disks stay: once it is committed they may be the VM's.
             heir: (remains) => baselines.setAside({ ...remains, disks: [] }),
@@ -201,7 +201,7 @@ export class IncomingMigrations {
     } catch (error) {
       await session?.close();
       await this.#vms.remove(vm);
-      throw ofTarget(error);
+      throw error;
     }
   }
 

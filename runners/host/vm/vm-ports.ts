@@ -1,4 +1,5 @@
 /** Adapters from real VMMs to the ports of a migration (migration/ports.ts). */
+import type { Logger } from 'pino';
 import { CodedError } from '../../../contracts/failures.ts';
 import { wallClockStepMs } from '../../../lib/wall-clock.ts';
 import type { Incarnation, VmName } from '../../../contracts/identity.ts';
@@ -30,6 +31,7 @@ export interface TargetPlace extends VmmPlace {
   readonly trackWrites: () => Promise<void>;
   /** Takes over the received data if the VMM is killed. */
   readonly heir: Heir;
+  readonly log: Pick<Logger, 'error'>;
 }
 
 /** Loading waits for the source's whole pre-copy, which the move's own deadline bounds, ms. */
@@ -153,11 +155,9 @@ export function targetVmm(place: TargetPlace): TargetVmm {
         await hypervisor.killVm(vm, place.heir);
         return !resumed;
       } catch (error) {
+        place.log.error({ vm, error: String(error) }, 'the incoming VMM was not cleaned up');
         // Without the proof that it is dead nothing may be declined.
-        if (error instanceof CodedError && error.code === 'vmm/timeout') {
-          return !resumed && await isVmmDead(hypervisor.paths(vm));
-        }
-        throw error;
+        return !resumed && await isVmmDead(hypervisor.paths(vm)).catch(() => false);
       }
     },
   };
