@@ -19,14 +19,16 @@ function asOption(parse: () => number): number {
 /** "200MB", "1GiB". */
 export const size = (text: string): number => asOption(() => parseBytes(text));
 
-/** A whole number from 1 to 1000. */
-export function count(text: string): number {
+/** A whole number from 1 to `max`. */
+export const countUpTo = (max: number) => (text: string): number => {
   const value = Number(text);
-  if (!Number.isInteger(value) || value < 1 || value > 1000) {
-    throw new InvalidArgumentError('a whole number from 1 to 1000');
+  if (!Number.isInteger(value) || value < 1 || value > max) {
+    throw new InvalidArgumentError(`a whole number from 1 to ${max}`);
   }
   return value;
-}
+};
+
+export const count = countUpTo(1_000);
 
 /**
  * "125MB/s", "100Mbit", "max". No limit is infinity, because 0 is an idle guest and commander turns

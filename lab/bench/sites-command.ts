@@ -170,7 +170,10 @@ async function benchSites(flags: SitesFlags): Promise<void> {
     }
   }
   const figures = summariseSites(records);
-  output.line({ msg: 'summary', figures, settings: flags },
+  const isCovered = records.every((one) => figures.some(({ rttMs, lossShare, asked }) =>
+    rttMs === one.rttMs && lossShare === one.lossShare && asked === one.asked));
+  const shortfall = isCovered ? null : 'no run of one distance counts';
+  output.line({ msg: 'summary', figures, shortfall, settings: flags },
     ['medians', header, ...figures.map(textOf)].join('\n'));
 }
 

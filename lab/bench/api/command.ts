@@ -14,7 +14,7 @@ import { quantile } from '../../../lib/quantile.ts';
 import { freePort } from '../../../runners/free-port.ts';
 import { LedgerProcesses } from '../../histories/ledger-processes.ts';
 import { factsOf, specOf } from '../edge/fleet-entries.ts';
-import { count, listOf } from '../options.ts';
+import { count, countUpTo, listOf } from '../options.ts';
 import { openOutput, tell } from '../surroundings.ts';
 
 const explained = `
@@ -111,7 +111,8 @@ async function benchApi(flags: ApiFlags): Promise<void> {
 
 export function addApiCommand(program: Command): void {
   program.command('api').description('Measures the latency of reads through the HTTP API.')
-    .option('--vms <list>', 'numbers of VMs in the ledger', listOf(count), [1_000, 10_000])
+    .option('--vms <list>', 'numbers of VMs in the ledger', listOf(countUpTo(100_000)),
+      [1_000, 10_000])
     .option('--requests <n>', 'timed requests of each kind', count, 200)
     .option('--json', 'one JSON line', false)
     .addHelpText('after', explained)

@@ -84,7 +84,7 @@ async function benchCloud(flags: CloudFlags): Promise<void> {
   const output = openOutput(flags);
   await withLab(2, async (lab, interrupted) => {
     const link = await shapeLink(lab, flags);
-    const uploads: object[] = [];
+    const uploads: { readonly distrust: string | null }[] = [];
     for (const provider of flags.providers) {
       for (const sizeBytes of flags.sizes) {
         interrupted.throwIfAborted();
@@ -110,7 +110,9 @@ async function benchCloud(flags: CloudFlags): Promise<void> {
       standbys.push(record);
       output.line(record, text);
     }
-    if (flags.json) output.line({ msg: 'summary', uploads, standbys, settings: flags }, '');
+    const shortfall = uploads.find(({ distrust }) => distrust !== null)?.distrust ?? null;
+    const summary = { msg: 'summary', uploads, standbys, shortfall, settings: flags };
+    if (flags.json) output.line(summary, '');
   });
 }
 

@@ -60,7 +60,8 @@ async function benchTypes(flags: { readonly json: boolean }): Promise<void> {
     ], { widths: [13, 8, 7, 12, 7, 21], right: [1, 2] }));
   }
   const ratioMax = Math.max(...rows.map(({ ratio }) => ratio));
-  output.line({ msg: 'summary', ratioMax },
+  const shortfall = Number.isFinite(ratioMax) ? null : 'a choice is missing or has no price';
+  output.line({ msg: 'summary', ratioMax, shortfall },
     `At most ${ratioMax.toFixed(3)} times the cheapest general type, at the prices of us-east-1.`);
 }
 

@@ -124,7 +124,9 @@ async function benchGroup(flags: GroupFlags): Promise<void> {
   const groups = await benchGroups(bench);
   const figures = summariseLoads(records);
   const peer = isMissing ? 'missing' : version;
-  output.line({ msg: 'summary', etcd: peer, figures, groups, settings: flags }, [
+  const shortfall = isMissing ? 'etcd does not run'
+    : groups.every((sample) => 'idle' in sample) ? null : 'some groups found no leader';
+  output.line({ msg: 'summary', etcd: peer, figures, groups, shortfall, settings: flags }, [
     `medians (etcd: ${peer ?? 'not asked for'})`, loadHeader, ...figures.map((figure) =>
       `${tellLoad(figure)}   of the disk's ${figure.p50OfDisk ?? '-'}`
         + `, of etcd's ${figure.p50OfEtcd ?? '-'}`),

@@ -11,7 +11,7 @@ import { formatBytes } from '../../../contracts/units.ts';
 import { scriptPath } from '../../../lib/installation.ts';
 import { quantile } from '../../../lib/quantile.ts';
 import { killed, logged, startNode } from '../../child-process.ts';
-import { count, listOf } from '../options.ts';
+import { count, countUpTo, listOf } from '../options.ts';
 import { openOutput, tell } from '../surroundings.ts';
 import { ScaleCluster } from './cluster.ts';
 import { sampleSpec } from './samples.ts';
@@ -113,7 +113,8 @@ export function addScaleCommand(program: Command): void {
   program.command('scale')
     .description('Times `status`, a creation and lease renewals with many simulated hosts and VMs.')
     .option('--hosts <n>', 'simulated hosts, at least 5', count, 100)
-    .option('--vms <list>', 'sizes that the cluster grows through', listOf(count), [500, 5_000])
+    .option('--vms <list>', 'sizes that the cluster grows through', listOf(countUpTo(100_000)),
+      [500, 5_000])
     .option('--runs <n>', 'runs of `status` at each size; there are three creations for each',
       count, 5)
     .option('--json', 'one JSON line for each size', false)
