@@ -36,6 +36,7 @@ export default defineConfig({
       {
         test: {
           name: 'workflows', include: ['test/workflows/**/*.test.ts'], exclude,
+          sequence: { groupOrder: 1 },
           testTimeout: 240_000, hookTimeout: 300_000,
         },
       },
@@ -43,7 +44,7 @@ export default defineConfig({
         test: {
           name: 'e2e', include: ['test/e2e/**/*.test.ts'], exclude,
           // Half of a file's time is waiting; with more labs than two, guests starve each other.
-          maxWorkers: 2, sequence: { groupOrder: 1 },
+          maxWorkers: 2, sequence: { groupOrder: 2 },
           // A guest boots in 3 s here and in a minute on a busy machine; a move may take as long.
           testTimeout: 240_000, hookTimeout: 300_000,
         },

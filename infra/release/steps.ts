@@ -47,7 +47,7 @@ const benchmarks: Readonly<Record<string, string>> = {
     'forecast', 'gate', 'guest', 'health', 'libvirt-backup', 'link', 'placement', 'rdma',
     'reads', 'replication', 'repository', 'return', 'scale', 'sites', 'wave',
   ].map((name) => [name, name])),
-  'cloud': 'cloud --sizes 1GiB',
+  'cloud': 'cloud --sizes 1GiB --updates 2',
   'encryption': 'encryption --runs 3 --used 128MiB',
   'firewall': 'firewall --runs 40 --mebibytes 32',
   'group': 'group --dir /var/tmp',
@@ -73,7 +73,7 @@ const testsThatRunAlone = [
   'apparmor', 'bench-peers', 'cpu-share', 'direct-io', 'evacuation', 'failover', 'forecast',
   'gossip-distance', 'host-failover', 'huge-pages', 'incidents/demo', 'lambda', 'layouts',
   'link-use', 'lost-connections', 'machines-kvm', 'machines-upgrade-manual', 'migration-series',
-  'move-eta', 'resume', 'rust-ignored', 'scale', 'serverless-control', 'throttle',
+  'models', 'move-eta', 'resume', 'rust-ignored', 'scale', 'serverless-control', 'throttle',
 ];
 /** It runs unit tests against its mutants. */
 const testOfTests = 'test/long/code-mutants.test.ts';
