@@ -263,7 +263,11 @@ export type LedgerEvent =
     } & OfEpoch)
   | (OfEpoch
     & { readonly kind: 'failover'; readonly to: HostName; readonly fenceProof: string | null })
-  | ({ readonly kind: 'renew' } & OfEpoch)
+  | ({
+      readonly kind: 'renew';
+      /** For the paused image that the commit of a migration has left on its source. */
+      readonly frozen?: true | undefined;
+    } & OfEpoch)
   | CloudEvent
   | LibvirtEvent
   | {

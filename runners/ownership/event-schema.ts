@@ -113,7 +113,7 @@ const ledgerEvent = z.discriminatedUnion('kind', [
   z.strictObject({
     kind: z.literal('failover'), ...ofEpoch, to: host, fenceProof: reason.nullable(),
   }),
-  z.strictObject({ kind: z.literal('renew'), ...ofEpoch }),
+  z.strictObject({ kind: z.literal('renew'), ...ofEpoch, frozen: z.literal(true).optional() }),
   cloudMoveRequest.extend({ kind: z.literal('cloud-open'), ...ofEpoch }),
   z.strictObject({
     kind: z.enum(['cloud-abort', 'cloud-keep', 'cloud-revoke']), vm, run: cloudRunField }),

@@ -227,14 +227,25 @@ export function decideFailover(context: VmCase<Of<'failover'>>): Decision {
   });
 }
 
-/** Keeps the owner's lease alive; nothing durable, see leases.ts. */
+/**
+ * Keeps the owner's lease alive; nothing durable, see leases.ts. The lease of a frozen source only
+ * keeps its VMM responsive, and must not delay a failover (docs/models/VmFrozen.tla).
+ */
 export function decideRenew(context: VmCase<Of<'renew'>>): Decision {
   const { view, event, record, proposer, now } = context;
-  if (proposingHost(proposer) !== record.entry.owner) {
-    return wrongRole(record, proposer, event, `host/${record.entry.owner}`);
+  const { entry, move } = record;
+  // Not `move.decision`: a restore guesses it, and may take a failover for a commit.
+  const isCommitted = entry.phase === 'unsettled' || move?.startedAtMs != null;
+  if (event.frozen && !(isCommitted && move?.epoch === entry.epoch - 1)) {
+    return refused(record, 'ownership/refused', 'its epoch did not begin with a commit');
   }
-  if (record.entry.epoch !== event.epoch) return wrongEpoch(record, event.epoch);
-  const leaseTtlMs = leaseMsOf(record.entry, context);
+  const holder = event.frozen && move !== null
+    ? { host: move.source, epoch: move.epoch } : { host: entry.owner, epoch: entry.epoch };
+  if (proposingHost(proposer) !== holder.host) {
+    return wrongRole(record, proposer, event, `host/${holder.host}`);
+  }
+  if (holder.epoch !== event.epoch) return wrongEpoch(record, event.epoch);
+  const leaseTtlMs = leaseMsOf(entry, context);
   if (leaseTtlMs <= 0) {
     return refused(record, 'ownership/lease', 'this site has no lease for it');
   }
@@ -242,6 +253,7 @@ export function decideRenew(context: VmCase<Of<'renew'>>): Decision {
     verdict: {
       accepted: true, changed: false, index: view.index, entry: visibleEntry(record), leaseTtlMs,
     },
-    change: { vm: null, host: null, ended: null, lease: leaseFrom(event.vm, now) },
+    change: event.frozen
+      ? null : { vm: null, host: null, ended: null, lease: leaseFrom(event.vm, now) },
   };
 }

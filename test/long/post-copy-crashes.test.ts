@@ -52,7 +52,7 @@ describeInLab('kill -9 in post-copy', () => {
     await stage.restart(runner);
     await expect.poll(() => stage.process(name).log(), { timeout: 30_000 })
       .toMatch(new RegExp(`"${leased.vm}".*${goesOn}`));
-    // Only the source is refused a new lease, so only its QEMU is still silent at the adoption.
+    // Only the target's new lease wakes its QEMU, so the source's is still silent at the adoption.
     if (side === 'source') {
       expect(stage.process(name).log()).toContain(`"vm":"${leased.vm}","runState":"failed"`);
     }

@@ -20,6 +20,14 @@ export const decisionMutants: readonly Mutant[] = [
     replace: "  if (entry.phase !== 'owned' && entry.phase !== 'unsettled') {",
   },
   {
+    name: 'a source keeps its lease in a later epoch', file: `${ownership}/tenure-events.ts`,
+    find: '!(isCommitted && move?.epoch === entry.epoch - 1)', replace: '!isCommitted',
+  },
+  {
+    name: 'a source keeps its lease after a failover', file: `${ownership}/tenure-events.ts`,
+    find: '!(isCommitted && move?.epoch === entry.epoch - 1)', replace: 'move?.epoch !== entry.epoch - 1',
+  },
+  {
     name: 'settle with pages missing', file: `${ownership}/migration-events.ts`,
     find: '(entry.quiesced?.missingPageCount ?? 0) > 0 && event.missingPageCount !== 0',
     replace: 'false',

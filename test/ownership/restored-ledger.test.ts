@@ -2,7 +2,7 @@
 import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
-import { vmName } from '../../contracts/identity.ts';
+import { migrationId, requestId, vmName } from '../../contracts/identity.ts';
 import { keep, reconcile, type HeldCase } from '../../runners/ownership/restore/reconciliation.ts';
 import { rolledBackEpochStep } from '../../runners/ownership/state.ts';
 import { asHost, control, joinHost, spec } from '../support/ledger-fixtures.ts';
@@ -88,6 +88,26 @@ test('a migration that was open goes on from where its hosts were', async () => 
     .toMatchObject([{ accepted: false, reason: 'the target has started' }]);
   expect(stage.served.core.migrationEnd(await settle())).toBe('committed');
   expect(await stage.problems()).toEqual([]);
+});
+
+test('a failover to the target of a migration gives its source no lease after a restore', async () => {
+  const stage = await restoreStage();
+  await stage.up(h1, h2);
+  await stage.create(db, h1, sharedDisk);
+  await stage.backUp();
+  const migration = migrationId(db, requestId('lost'));
+  await stage.byControl({
+    kind: 'prepare', vm: db, migration, epoch: 1, target: h2, postCopyAllowed: false, commitDelegated: true });
+  await stage.ledgerOf(h1).readVm(db);
+  await stage.down(h1);
+  await stage.byControl({ kind: 'failover', vm: db, epoch: 1, to: h2, fenceProof: 'it is cut off' });
+  await stage.boot(db);
+  await stage.goBack('unannounced');
+  await stage.up(h1);
+  await stage.settled([h1, h2]);
+  expect(stage.entry(db)).toMatchObject({ owner: h2, previous: h1, epoch: 2 });
+  expect(await stage.ledgerOf(h1).propose([{ kind: 'renew', vm: db, epoch: 1, frozen: true }]))
+    .toMatchObject([{ accepted: false, reason: 'its epoch did not begin with a commit' }]);
 });
 
 test('the source of an unstarted migration holds a VM that the ledger lacks', async () => {

@@ -410,6 +410,33 @@ export const rules: Readonly<Record<string, (decide: Decide) => void>> = {
     bench.no(failover(2, hostA, null), control, 'ownership/lease');
     assert.deepEqual([bench.entry().phase, bench.entry().epoch], ['owned', 2]);
   },
+  'renew: a frozen source has a lease in the epoch of its commit, which delays no failover': (decide) => {
+    const frozen = { kind: 'renew', vm, epoch: 1, frozen: true } as const;
+    const bench = running(decide, { failover: 'automatic' });
+    bench.yes(prepare(), control);
+    bench.yes(attest('quiesced', hostA), a);
+    bench.yes(attest('ready', hostB), b);
+    bench.no(frozen, a);
+    bench.yes(commit, b);
+    bench.no({ kind: 'renew', vm, epoch: 1 }, a, 'ownership/role');
+    bench.no(frozen, b, 'ownership/role');
+    bench.no({ ...frozen, epoch: 2 }, a);
+    bench.yes(frozen, a);
+    bench.yes(start(2, 2, 1), b);
+    bench.yes(settle, control);
+    bench.steadyMs += 14_000;
+    bench.yes(frozen, a);
+    bench.yes(failover(2, hostB, null), control);
+    bench.no(frozen, a);
+
+    const reverted = committed(decide);
+    reverted.yes(revert, control);
+    reverted.no(frozen, a);
+    // A failover also raises the epoch by one, but the old VMM may still be running.
+    const failedOver = prepared(decide);
+    failedOver.yes(failover(1, hostA, 'power is off'), operator);
+    failedOver.no(frozen, a);
+  },
   'failover: a renewed lease protects, the silence of others never counts': (decide) => {
     const bench = running(decide, { failover: 'automatic' });
     bench.steadyMs += 13_000;

@@ -1,7 +1,7 @@
 import { pino } from 'pino';
 import { expect, test } from 'vitest';
 import { CodedError } from '../../../contracts/failures.ts';
-import { vmName } from '../../../contracts/identity.ts';
+import { hostName, vmName } from '../../../contracts/identity.ts';
 import { timing } from '../../../contracts/limits.ts';
 import type { Ledger, LedgerEvent } from '../../../contracts/ownership.ts';
 import { LeaseKeeper, type LeaseKeeperOptions } from './lease-keeper.ts';
@@ -22,6 +22,9 @@ function stage(change: {
   /** What passes on the clock of leases while a proposal is under way, ms. */
   readonly askingMs?: number;
   readonly witnessEndsAtMs?: number;
+  /** The entry with which the ledger refuses a renewal under the image's stamp. */
+  readonly later?: object;
+  readonly runState?: 'running' | 'failed';
 } = {}) {
   const proposed: LedgerEvent[] = [];
   const told: Record<string, unknown>[] = [];
@@ -31,6 +34,7 @@ function stage(change: {
   let silences = change.silentFor ?? 0;
   let refusals = change.withoutSiteFor ?? 0;
   const keeper = new LeaseKeeper({
+    host: hostName('h1'),
     ledger: {
       propose: async (events: readonly LedgerEvent[]) => {
         proposed.push(...events);
@@ -39,6 +43,9 @@ function stage(change: {
         if (silences > 0) {
           silences -= 1;
           throw new CodedError('ownership/unreachable', 'silent by the test');
+        }
+        if (change.later !== undefined && proposed.length === 1) {
+          return [{ accepted: false, code: 'ownership/refused', reason: 'no', entry: { vm, ...change.later } }];
         }
         if (refusals > 0) {
           refusals -= 1;
@@ -55,7 +62,8 @@ function stage(change: {
     hypervisor: {
       living: async () => Promise.resolve([vm]),
       spec: async () => Promise.resolve({ failover: change.failover ?? 'automatic' }),
-      identity: async () => Promise.resolve({ imageStamp: 7 }),
+      identity: async () => Promise.resolve({ imageStamp: 7, incarnation: 'here' }),
+      look: async () => ({ runState: change.runState ?? 'paused' }),
       paths: () => ({ guardSocket: '/guard.sock' }),
     } as unknown as LeaseKeeperOptions['hypervisor'],
     admitNics: async (_vm: unknown, leaseMs: number) => {
@@ -64,6 +72,7 @@ function stage(change: {
     },
     // The rules of native/guard's lease.rs, as far as the keeper meets them.
     callGuard: async (_path, command) => {
+      if ('status' in command) return { ok: true, leasePaused: pausedAtMs !== null };
       told.push(command);
       const { ttlMs, sentAtBoottimeMs } = (command['renew'] ?? command['resume']) as {
         ttlMs: number; sentAtBoottimeMs: number;
@@ -114,6 +123,44 @@ test('a refused lease reaches nobody: it ends by itself', async () => {
   expect([told, admitted]).toEqual([[], []]);
   await expect(keeper.bind(vm, 7)).rejects.toMatchObject({ code: 'ownership/refused' });
   expect(told).toEqual([]);
+});
+
+const migrated = { owner: 'h2', previous: 'h1', epoch: 8 };
+
+test('the source of a migration stays responsive within the witness lease, and its NICs stay shut', async () => {
+  const { keeper, proposed, told, admitted } = stage({ later: migrated, witnessEndsAtMs: 9_000 });
+  await keeper.renewAll();
+  expect(proposed.at(-1)).toEqual({ kind: 'renew', vm, epoch: 7, frozen: true });
+  expect(told).toEqual([{ renew: { ttlMs: 4_000, sentAtBoottimeMs: 5_000 } }]);
+  expect([admitted, await keeper.leftMs(vm)]).toEqual([[], 0]);
+});
+
+test.each([
+  { leasePaused: true }, { runState: 'running' }, { runState: 'failed' },
+] as const)('a source whose vCPUs may be running gets no lease, whatever the ledger grants: %j', async (change) => {
+  const { keeper, told } = stage({ later: migrated, ...change });
+  await keeper.renewAll();
+  expect(told).toEqual([]);
+});
+
+test('an image that has started under a new epoch gets its lease before it is stamped', async () => {
+  const later = { owner: 'h1', epoch: 9, lastStarted: 9, startedBy: 'here' };
+  const { keeper, proposed } = stage({ later });
+  await keeper.renewAll();
+  expect(proposed.at(-1)).toEqual({ kind: 'renew', vm, epoch: 9 });
+  expect(await keeper.leftMs(vm)).toBe(timing.leaseTtlMs);
+});
+
+test.each([
+  { owner: 'h1', epoch: 8, lastStarted: 7, startedBy: 'here' },
+  { owner: 'h1', epoch: 8, lastStarted: 8, startedBy: 'other' },
+  { owner: 'h1', epoch: 6, lastStarted: 6, startedBy: 'here' },
+  { ...migrated, previous: 'h3' },
+  { ...migrated, epoch: 9 },
+])('any other image of another epoch gets no lease: %j', async (later) => {
+  const { keeper, proposed, told } = stage({ later });
+  await keeper.renewAll();
+  expect([proposed.length, told]).toEqual([1, []]);
 });
 
 test('VMs without failover are never bound', async () => {

@@ -8,10 +8,11 @@ import { connect } from 'node:net';
 import type { Logger } from 'pino';
 import { z } from 'zod';
 import { CodedError } from '../../../contracts/failures.ts';
-import type { VmName } from '../../../contracts/identity.ts';
+import type { HostName, VmName } from '../../../contracts/identity.ts';
 import { timing } from '../../../contracts/limits.ts';
-import type { Acceptance, Ledger, VmEntry } from '../../../contracts/ownership.ts';
+import type { Acceptance, Ledger, LedgerEvent, VmEntry } from '../../../contracts/ownership.ts';
 import type { Hypervisor } from '../../hypervisor/hypervisor.ts';
+import type { VmIdentity } from '../../hypervisor/vm-directory.ts';
 import { proposeUntilAnswered } from '../migration/ledger-steps.ts';
 
 /** The guard answers from memory; longer means that it has stalled, ms. */
@@ -71,9 +72,25 @@ export async function boottimeMs(): Promise<number> {
   return Math.floor(Number(seconds) * 1000);
 }
 
+/** The request that fits an image whose stamp is below the ledger's epoch; null if none does. */
+function renewalAfterRefusal(
+  entry: VmEntry | null, host: HostName, { incarnation, imageStamp }: VmIdentity,
+): Extract<LedgerEvent, { readonly kind: 'renew' }> | null {
+  if (entry === null || imageStamp === null || imageStamp >= entry.epoch) return null;
+  const { vm, epoch } = entry;
+  if (entry.owner === host) {
+    // The stamp is written after Started, and a full disk may prevent that.
+    const hasStarted = entry.lastStarted === epoch && entry.startedBy === incarnation;
+    return hasStarted ? { kind: 'renew', vm, epoch } : null;
+  }
+  const mayBeSource = entry.previous === host && imageStamp + 1 === epoch;
+  return mayBeSource ? { kind: 'renew', vm, epoch: imageStamp, frozen: true } : null;
+}
+
 export interface LeaseKeeperOptions {
+  readonly host: HostName;
   readonly ledger: Ledger;
-  readonly hypervisor: Pick<Hypervisor, 'living' | 'spec' | 'identity' | 'paths'>;
+  readonly hypervisor: Pick<Hypervisor, 'living' | 'spec' | 'identity' | 'paths' | 'look'>;
   /** Opens the VM's NIC gates for `leaseMs` from now, unless they were closed deliberately. */
   readonly admitNics: (vm: VmName, leaseMs: number) => Promise<void>;
   /** The end of the VM's witness lease, on the clock of leases; Infinity if it needs none. */
@@ -163,20 +180,38 @@ export class LeaseKeeper {
   }
 
   async #renew(vm: VmName): Promise<void> {
-    const { ledger, hypervisor, log } = this.#options;
+    const { ledger, hypervisor, host, log } = this.#options;
     // The token belongs to the running image: a newer epoch that this host learnt is not its own.
-    const { imageStamp: epoch } = await hypervisor.identity(vm);
+    const identity = await hypervisor.identity(vm);
+    const epoch = identity.imageStamp;
     if (epoch === null) return;
     const sentAtBoottimeMs = await this.#options.boottimeMs();
-    const [verdict] = await ledger.propose([{ kind: 'renew', vm, epoch }]);
+    const [first] = await ledger.propose([{ kind: 'renew', vm, epoch }]);
+    const other = first?.accepted === false
+      ? renewalAfterRefusal(first.entry, host, identity) : null;
+    const [verdict] = other === null ? [first] : await ledger.propose([other]);
     if (verdict?.accepted !== true) {
       log.warn({ vm, epoch, reason: verdict?.reason }, 'the ledger does not renew the lease');
       return;
     }
     const grant = await this.#grantOf(verdict, sentAtBoottimeMs);
-    if (grant === null || !await this.#leaveToGuard(vm, grant)) return;
+    if (grant === null) return;
+    if (other?.frozen) return this.#keepResponsive(vm, grant);
+    if (!await this.#leaveToGuard(vm, grant)) return;
     const leftMs = await this.leftMs(vm);
     if (leftMs > 0) await this.#options.admitNics(vm, leftMs);
+  }
+
+  /**
+   * Extends the lease of a migration's source, only if its VMM reports paused vCPUs. It never wakes
+   * a stopped VMM, whose vCPUs may be running if a restored ledger has let it resume.
+   */
+  async #keepResponsive(vm: VmName, grant: Grant): Promise<void> {
+    const { hypervisor } = this.#options;
+    const { guardSocket } = hypervisor.paths(vm);
+    const { leasePaused } = await this.#options.callGuard(guardSocket, { status: {} });
+    if (leasePaused || (await hypervisor.look(vm)).runState !== 'paused') return;
+    await this.#options.callGuard(guardSocket, { renew: grant });
   }
 
   /** Hands a grant to the guard; false when the guard does not take it, e.g. because it is over. */

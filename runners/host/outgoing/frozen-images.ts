@@ -59,7 +59,7 @@ export class FrozenImages {
       || note?.migration !== migration || memoryPath === null) {
       throw new CodedError('internal', `no note leads from the frozen image of ${vm}`);
     }
-    // Without its VMM nobody writes to the image either, and the source's lease ends after Commit.
+    // Without its VMM nobody writes to the image either, nor after its lease has ended.
     const isFrozen = look.runState === 'paused' || look.runState === 'stopped'
       || await isLeasePaused(hypervisor.paths(vm).guardSocket) === true;
     if (!isFrozen) {

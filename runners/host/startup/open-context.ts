@@ -93,7 +93,7 @@ async function openGates(
     routes: routed === null ? null : new AddressRoutes({ ...routed, log }),
   };
   const leases = new LeaseKeeper({
-    ...parts, callGuard, boottimeMs,
+    ...parts, host: hostName(parts.config.name), callGuard, boottimeMs,
     sleep: async (ms) => { await sleep(ms); },
     admitNics: (vm, leaseMs) => gates.admit(vm, leaseMs),
   });

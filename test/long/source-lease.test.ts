@@ -1,0 +1,75 @@
+/** The source of a VM with automatic failover, once a lease's time has passed since the commit. */
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { timing } from '../../contracts/limits.ts';
+import { mib } from '../../contracts/units.ts';
+import { pathsOn } from '../../lab/faults/traces.ts';
+import { vmmPidIn } from '../../lab/faults/watch.ts';
+import { holdFiles } from '../../runners/host/fault-injection/hold-before-resume.ts';
+import { describeInLab } from '../support/lab-needs.ts';
+import { completed, MoveStage, stageMsMax, until, type GuestWish } from '../support/move-stage.ts';
+
+describeInLab('the lease of a migration\'s source', () => {
+  const holdDirectory = mkdtempSync(join(tmpdir(), 'novacron-source-lease-'));
+  let stage: MoveStage;
+
+  beforeAll(async () => {
+    stage = await MoveStage.raise({ hostCount: 2, holdDirectory });
+  }, stageMsMax);
+  afterAll(async () => {
+    await stage.lower();
+    rmSync(holdDirectory, { recursive: true });
+  }, stageMsMax);
+
+  async function heldAfterCommit(wish: GuestWish) {
+    const guest = await stage.guest({ ...wish, failover: 'automatic' });
+    const { vm } = guest;
+    const before = await guest.begin();
+    const [source, target] = [await guest.host(), await guest.otherHost()];
+    const { hold, held } = holdFiles(holdDirectory, vm);
+    writeFileSync(hold, '');
+    const { outcome } = await stage.move({ vm, target: target.name });
+    await until('the target is about to start it', async () => existsSync(held) || null, 60_000);
+    return { guest, vm, before, source, target, hold, outcome };
+  }
+
+  it('lasts while the disks are verified', async () => {
+    const { guest, before, source, target, hold, outcome } = await heldAfterCommit({
+      name: 'verified', octet: 135, disk: { format: 'raw', sizeBytes: 64 * mib, sourceImage: null } });
+    await sleep(timing.leaseTtlMs + 2_000);
+    const isStopped = await guest.isLeasePausedOn(source);
+    rmSync(hold);
+
+    const { exactness } = await completed(outcome);
+    expect({ isStopped, exactness }).toMatchObject({ isStopped: false, exactness: { kind: 'exact' } });
+    await guest.expectAt(target, before, 1);
+    await guest.discard();
+  });
+
+  it.each([
+    { first: 'revert', octet: 133 },
+    { first: 'runner', octet: 134 },
+  ])('ends without a runner, and the same boot resumes if the $first comes first', async ({ first, octet }) => {
+    const { guest, vm, before, source, target, hold, outcome } = await heldAfterCommit({ name: first, octet });
+    const runner = stage.process(`host-${source.name}`);
+    await runner.kill();
+    await sleep(timing.leaseTtlMs + 2_000);
+    expect(await guest.isLeasePausedOn(source)).toBe(true);
+    if (first === 'runner') await stage.restart(runner);
+    process.kill(vmmPidIn(pathsOn({ lab: stage.lab, host: target, vm }).guardFile)!, 'SIGKILL');
+    rmSync(hold);
+    if (first === 'revert') {
+      await stage.untilOwned(vm, 120_000);
+      await stage.restart(runner);
+    }
+
+    expect(await outcome).toMatchObject({ kind: 'failed', runsOn: source.name });
+    expect((await guest.outside.awaitAnswer(60_000))?.bootId).toBe(before.status.bootId);
+    expect(stage.process(`host-${source.name}`).log()).toContain(`"vm":"${vm}","runState":"failed"`);
+    await guest.expectWhole(before);
+    await guest.discard();
+  });
+});
