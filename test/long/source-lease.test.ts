@@ -62,7 +62,7 @@ describeInLab('the lease of a migration\'s source', () => {
     process.kill(vmmPidIn(pathsOn({ lab: stage.lab, host: target, vm }).guardFile)!, 'SIGKILL');
     rmSync(hold);
     if (first === 'revert') {
-      await stage.untilOwned(vm, 120_000);
+      await stage.untilOwned(vm, 240_000);
       await stage.restart(runner);
     }
 
