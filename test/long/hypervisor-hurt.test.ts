@@ -102,6 +102,11 @@ describe.skipIf(lacking !== null).each(qemus)('QEMU $name', ({ qemu }) => {
     await target.deleteVm(vm);
   }, 60_000);
 
+  test('the target is gone before the mirror starts', async () => {
+    await expect(startBlockingMirror(await source.monitor(vm))).rejects.toMatchObject({ code: 'disk/mirror' });
+    await goesOn();
+  }, 60_000);
+
   test('a mirror is dropped again and again, in sync or not, while the guest writes', async () => {
     const { from } = await mirrored();
     await cancelMirror(from.qmp, 'root');

@@ -4,7 +4,7 @@
  * steps, and the data plane carries the bytes.
  */
 import { CodedError } from '../../../contracts/failures.ts';
-import type { QmpClient } from '../qmp/client.ts';
+import { QmpRefusal, type QmpClient } from '../qmp/client.ts';
 import { blockJobsReply, blockNodesReply } from '../qmp/replies.ts';
 import { diskNode } from '../command-line.ts';
 import { withGraphLock } from './graph-lock.ts';
@@ -98,6 +98,9 @@ export async function startMirror(
       export: disk,
       server: { type: 'unix', path: options.socketPath },
     },
+  }).catch((error: unknown) => {
+    // QEMU connects at once, so a refusal means that the target or the link is gone.
+    throw error instanceof QmpRefusal ? new CodedError('disk/mirror', error.detail, error) : error;
   });
   try {
     await withGraphLock(qmp, () => qmp.execute('blockdev-mirror', {
