@@ -9,6 +9,7 @@ import { mib } from '../../contracts/units.ts';
 import { pathsOn } from '../../lab/faults/traces.ts';
 import { vmmPidIn } from '../../lab/faults/watch.ts';
 import { holdFiles } from '../../runners/host/fault-injection/hold-before-resume.ts';
+import { GuardView } from '../support/guard-view.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { completed, MoveStage, stageMsMax, until, type GuestWish } from '../support/move-stage.ts';
 
@@ -33,14 +34,15 @@ describeInLab('the lease of a migration\'s source', () => {
     writeFileSync(hold, '');
     const { outcome } = await stage.move({ vm, target: target.name });
     await until('the target is about to start it', async () => existsSync(held) || null, 60_000);
-    return { guest, vm, before, source, target, hold, outcome };
+    const sourceGuard = new GuardView({ lab: stage.lab, host: source, vm });
+    return { guest, vm, before, source, sourceGuard, target, hold, outcome };
   }
 
   it('lasts while the disks are verified', async () => {
-    const { guest, before, source, target, hold, outcome } = await heldAfterCommit({
+    const { guest, before, sourceGuard, target, hold, outcome } = await heldAfterCommit({
       name: 'verified', octet: 135, disk: { format: 'raw', sizeBytes: 64 * mib, sourceImage: null } });
     await sleep(timing.leaseTtlMs + 2_000);
-    const isStopped = await guest.isLeasePausedOn(source);
+    const { leasePaused: isStopped } = await sourceGuard.status();
     rmSync(hold);
 
     const { exactness } = await completed(outcome);
@@ -53,11 +55,11 @@ describeInLab('the lease of a migration\'s source', () => {
     { first: 'revert', octet: 133 },
     { first: 'runner', octet: 134 },
   ])('ends without a runner, and the same boot resumes if the $first comes first', async ({ first, octet }) => {
-    const { guest, vm, before, source, target, hold, outcome } = await heldAfterCommit({ name: first, octet });
+    const { guest, vm, before, source, sourceGuard, target, hold, outcome } = await heldAfterCommit({ name: first, octet });
     const runner = stage.process(`host-${source.name}`);
     await runner.kill();
     await sleep(timing.leaseTtlMs + 2_000);
-    expect(await guest.isLeasePausedOn(source)).toBe(true);
+    expect((await sourceGuard.status()).leasePaused).toBe(true);
     if (first === 'runner') await stage.restart(runner);
     process.kill(vmmPidIn(pathsOn({ lab: stage.lab, host: target, vm }).guardFile)!, 'SIGKILL');
     rmSync(hold);
@@ -68,7 +70,7 @@ describeInLab('the lease of a migration\'s source', () => {
 
     expect(await outcome).toMatchObject({ kind: 'failed', runsOn: source.name });
     expect((await guest.outside.awaitAnswer(60_000))?.bootId).toBe(before.status.bootId);
-    expect(stage.process(`host-${source.name}`).log()).toContain(`"vm":"${vm}","runState":"failed"`);
+    expect(stage.process(`host-${source.name}`).log()).toMatch(new RegExp(`"vm":"${vm}","runState":"failed".*"adopting"`));
     await guest.expectWhole(before);
     await guest.discard();
   });

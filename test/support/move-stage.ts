@@ -2,7 +2,7 @@
  * A composed lab with small guests for end-to-end tests of moves: makes them, moves them, and says
  * whether guest, ledger and hosts are as they must be afterwards. What is moved how is the tests'.
  */
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '@temporalio/client';
@@ -42,7 +42,6 @@ import {
 } from '../../client/temporal/migration.ts';
 import type { MigrationView } from '../../client/temporal/migration.ts';
 import { pollUntil } from '../../lib/poll.ts';
-import { isLeasePaused } from '../../runners/host/fencing/lease-keeper.ts';
 import { tapName } from '../../runners/hypervisor/tap.ts';
 import { vmPaths } from '../../runners/hypervisor/vm-directory.ts';
 
@@ -413,13 +412,6 @@ export class StageGuest {
   /** The other one of the first two hosts. */
   async otherHost(): Promise<LabHost> {
     return this.stage.lab.host((await this.host()).number === 1 ? 2 : 1);
-  }
-
-  /** Whether the guard has stopped its QEMU on that host, because the lease has ended. */
-  isLeasePausedOn(host: LabHost): Promise<boolean | null> {
-    const directory = join(hostStateDirectory(this.stage.lab, host), 'vms');
-    const { socket } = JSON.parse(readFileSync(vmPaths(directory, this.vm).guardFile, 'utf8'));
-    return isLeasePaused(socket);
   }
 
   /** The same guest, whole: memory, counter, acknowledged writes, connections. */
