@@ -204,3 +204,25 @@ fn broken_encodings_for_a_long_time() {
     let count = break_encodings(seed, |_| began.elapsed().as_secs() < seconds);
     println!("{count} broken encodings in {seconds} s");
 }
+
+/// Brotli before 9.1.2 panicked if only one byte of such a match lay in the prefix.
+#[test]
+fn a_match_may_run_from_the_end_of_the_prefix_into_the_pages() {
+    let old = page(7919, 0);
+    let read = |_: u64, page: &mut Page| {
+        page.copy_from_slice(&old);
+        true
+    };
+    let (mut prefix, mut encoder) = (Prefix::default(), Encoder::default());
+    assert!(prefix.add(0, |page| read(0, page)));
+    for codec in Codec::ALL.into_iter().filter(|codec| codec.takes_prefix()) {
+        for (at, beyond) in (1..20).flat_map(|at| (1..=at).map(move |beyond| (at, beyond))) {
+            let mut pages = page(104_729, 16);
+            let crossing = [&old[PAGE_BYTES - 1..], &pages[..beyond]].concat();
+            pages[at..][..crossing.len()].copy_from_slice(&crossing);
+            let (coding, encoded) = encoder.encode_after(&prefix, codec, &pages).expect("shorter");
+            let mut decoder = Decoder::default();
+            assert!(decoder.decode_after(read, coding, encoded, 1).expect("pages") == pages);
+        }
+    }
+}
