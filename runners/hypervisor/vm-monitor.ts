@@ -48,6 +48,12 @@ export class VmMonitor {
     return runStateOf(status);
   }
 
+  /** Whether it has sent its state. Unlike a guest that sleeps, it then runs only after `cont`. */
+  async isMigrated(): Promise<boolean> {
+    const { status } = await this.qmp.execute('query-status', { reply: statusReply });
+    return status === 'postmigrate';
+  }
+
   /** Fails with disk/full if a write has paused the VM. A silent VMM passes. */
   async requireRoom(): Promise<void> {
     const reply = await this.qmp.execute('query-status', { reply: statusReply }).catch(() => null);

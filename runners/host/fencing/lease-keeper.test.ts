@@ -4,6 +4,7 @@ import { CodedError } from '../../../contracts/failures.ts';
 import { hostName, vmName } from '../../../contracts/identity.ts';
 import { timing } from '../../../contracts/limits.ts';
 import type { Ledger, LedgerEvent } from '../../../contracts/ownership.ts';
+import { VmMonitor } from '../../hypervisor/vm-monitor.ts';
 import { LeaseKeeper, type LeaseKeeperOptions } from './lease-keeper.ts';
 
 const vm = vmName('web');
@@ -24,7 +25,8 @@ function stage(change: {
   readonly witnessEndsAtMs?: number;
   /** The entry with which the ledger refuses a renewal under the image's stamp. */
   readonly later?: object;
-  readonly runState?: 'running' | 'failed';
+  /** The reply to `query-status`. */
+  readonly status?: string;
 } = {}) {
   const proposed: LedgerEvent[] = [];
   const told: Record<string, unknown>[] = [];
@@ -63,7 +65,8 @@ function stage(change: {
       living: async () => Promise.resolve([vm]),
       spec: async () => Promise.resolve({ failover: change.failover ?? 'automatic' }),
       identity: async () => Promise.resolve({ imageStamp: 7, incarnation: 'here' }),
-      look: async () => ({ runState: change.runState ?? 'paused' }),
+      monitor: async () => new VmMonitor(
+        { execute: async () => ({ status: change.status ?? 'postmigrate' }) } as never),
       paths: () => ({ guardSocket: '/guard.sock' }),
     } as unknown as LeaseKeeperOptions['hypervisor'],
     admitNics: async (_vm: unknown, leaseMs: number) => {
@@ -136,8 +139,9 @@ test('the source of a migration stays responsive within the witness lease, and i
 });
 
 test.each([
-  { leasePaused: true }, { runState: 'running' }, { runState: 'failed' },
-] as const)('a source whose vCPUs may be running gets no lease, whatever the ledger grants: %j', async (change) => {
+  { leasePaused: true }, { status: 'running' }, { status: 'suspended' },
+  { status: 'finish-migrate' }, { status: 'paused' },
+] as const)('a source whose vCPUs may run gets no lease, whatever the ledger grants: %j', async (change) => {
   const { keeper, told } = stage({ later: migrated, ...change });
   await keeper.renewAll();
   expect(told).toEqual([]);

@@ -90,7 +90,7 @@ function renewalAfterRefusal(
 export interface LeaseKeeperOptions {
   readonly host: HostName;
   readonly ledger: Ledger;
-  readonly hypervisor: Pick<Hypervisor, 'living' | 'spec' | 'identity' | 'paths' | 'look'>;
+  readonly hypervisor: Pick<Hypervisor, 'living' | 'spec' | 'identity' | 'paths' | 'monitor'>;
   /** Opens the VM's NIC gates for `leaseMs` from now, unless they were closed deliberately. */
   readonly admitNics: (vm: VmName, leaseMs: number) => Promise<void>;
   /** The end of the VM's witness lease, on the clock of leases; Infinity if it needs none. */
@@ -203,14 +203,14 @@ export class LeaseKeeper {
   }
 
   /**
-   * Extends the lease of a migration's source, only if its VMM reports paused vCPUs. It never wakes
+   * Extends the lease of a migration's source, only if its VMM has sent its state. It never wakes
    * a stopped VMM, whose vCPUs may be running if a restored ledger has let it resume.
    */
   async #keepResponsive(vm: VmName, grant: Grant): Promise<void> {
     const { hypervisor } = this.#options;
     const { guardSocket } = hypervisor.paths(vm);
     const { leasePaused } = await this.#options.callGuard(guardSocket, { status: {} });
-    if (leasePaused || (await hypervisor.look(vm)).runState !== 'paused') return;
+    if (leasePaused || !await (await hypervisor.monitor(vm)).isMigrated()) return;
     await this.#options.callGuard(guardSocket, { renew: grant });
   }
 
