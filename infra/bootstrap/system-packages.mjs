@@ -11,7 +11,7 @@ const base = [
   'ca-certificates',
   'qemu-system-x86', 'qemu-utils', 'seabios', 'ovmf', 'nftables', 'iproute2', 'cpio', 'e2fsprogs',
   'mmdebstrap', 'debian-archive-keyring', 'openssl', 'busybox', 'openssh-client',
-  'grub-pc-bin', 'swtpm', 'bind9-dnsutils',
+  'grub-pc-bin', 'swtpm', 'bind9-dnsutils', 'procps',
 ];
 /** For the tests of the web page. Ubuntu has it only as a snap. */
 const browser = distribution().id === 'debian' ? ['chromium'] : [];

@@ -19,6 +19,7 @@ import { watchForFailover } from '../../../runners/control/failover-watch.ts';
 import { edgeConnection, LedgerLink } from '../../../runners/edge/ledger-link.ts';
 import { Spool } from '../../../runners/edge/spool.ts';
 import { proposeUntilAnswered } from '../../../runners/host/migration/ledger-steps.ts';
+import { within } from '../../faults/waiting.ts';
 import { LedgerProcesses } from '../../histories/ledger-processes.ts';
 import { interfaceBytes } from '../../network/network.ts';
 import { cpuSecondsOf } from '../../processes.ts';
@@ -35,6 +36,7 @@ export type FleetRecord = Awaited<ReturnType<typeof measure>>;
 const waitMsMax = 300_000;
 /** Spreads the changes over several rounds of the hosts' polls. */
 const changeEveryMs = 40;
+const changeMsMax = 120_000;
 const log = pino({ level: 'silent' });
 
 async function accept(ledger: Ledger, event: LedgerEvent): Promise<void> {
@@ -96,11 +98,13 @@ async function measureChanges(control: Ledger, hosts: readonly Host[], count: nu
     const host = hosts[Math.floor(Math.random() * hosts.length)] as Host;
     const heard = new Promise<void>((resolve) => { host.onChange = resolve; });
     const sentAtMs = performance.now();
-    await Promise.all([
-      heard.then(() => times.push(performance.now() - sentAtMs)),
+    const [ms] = await Promise.all([
+      within(heard.then(() => performance.now() - sentAtMs), changeMsMax),
       accept(control, {
         kind: 'defer', vm: vmName(host.name), host: host.name, command: 'start', desired: 'running',
       })]);
+    if (ms === null) throw new CodedError('host/unreachable', `${host.name} missed a change`);
+    times.push(ms);
     await sleep(changeEveryMs);
   }
   return { changeP50Ms: quantile(times, 0.5), changeP99Ms: quantile(times, 0.99) };
