@@ -74,6 +74,17 @@ describe('opening', () => {
     expect(requests).toEqual([['/points/east/novacron-repository', 'Bearer token']]);
   });
 
+  it.each([
+    { region: 'us-east-1\n' }, { endpoint: 'http://127.0.0.1:1/a b' },
+    { credentials: { aws_access_key_id: 'id\n', aws_secret_access_key: 'secret' } },
+  ])('reports settings that no request can carry: %j', async (change) => {
+    const repository = new Repository({
+      url: 's3://points/east', endpoint: 'http://127.0.0.1:1', key: '0'.repeat(64),
+      credentials: { aws_access_key_id: 'id', aws_secret_access_key: 'secret' }, ...change,
+    });
+    await expect(repository.check()).rejects.toMatchObject(coded('XXX'));
+  });
+
   it('refuses a store that rejects its writes as bad requests, instead of calling it unreachable', async () => {
     const server = createServer(({ method, url }, answer) => {
       if (url?.includes('list-type') === true) answer.end('<ListBucketResult/>');

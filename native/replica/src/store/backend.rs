@@ -75,8 +75,8 @@ fn options(access: &Access, scheme: &str) -> Result<BTreeMap<String, String>> {
     let endpoint_option = if scheme == "gs" { "base_url" } else { "endpoint" };
     options.extend(access.endpoint.clone().map(|value| (endpoint_option.into(), value)));
     options.extend(access.region.clone().map(|value| ("region".into(), value)));
-    if scheme == "s3" && !options.keys().any(|name| name.ends_with("disable_bulk_delete")) {
-        // Some servers judge a batch by the rights on the whole bucket.
+    if scheme != "az" && !options.keys().any(|name| name.ends_with("disable_bulk_delete")) {
+        // Some servers judge a batch by the rights on the whole bucket, or know no batches.
         options.insert("disable_bulk_delete".into(), "true".into());
     }
     Ok(options)
