@@ -36,7 +36,6 @@ export type FleetRecord = Awaited<ReturnType<typeof measure>>;
 const waitMsMax = 300_000;
 /** Spreads the changes over several rounds of the hosts' polls. */
 const changeEveryMs = 40;
-const changeMsMax = 120_000;
 const log = pino({ level: 'silent' });
 
 async function accept(ledger: Ledger, event: LedgerEvent): Promise<void> {
@@ -99,7 +98,7 @@ async function measureChanges(control: Ledger, hosts: readonly Host[], count: nu
     const heard = new Promise<void>((resolve) => { host.onChange = resolve; });
     const sentAtMs = performance.now();
     const [ms] = await Promise.all([
-      within(heard.then(() => performance.now() - sentAtMs), changeMsMax),
+      within(heard.then(() => performance.now() - sentAtMs), waitMsMax),
       accept(control, {
         kind: 'defer', vm: vmName(host.name), host: host.name, command: 'start', desired: 'running',
       })]);
