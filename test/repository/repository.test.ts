@@ -82,7 +82,7 @@ describe('opening', () => {
       url: 's3://points/east', endpoint: 'http://127.0.0.1:1', key: '0'.repeat(64),
       credentials: { aws_access_key_id: 'id', aws_secret_access_key: 'secret' }, ...change,
     });
-    await expect(repository.check()).rejects.toMatchObject(coded('XXX'));
+    await expect(repository.check()).rejects.toMatchObject(coded('input/invalid', 'line breaks'));
   });
 
   it('refuses a store that rejects its writes as bad requests, instead of calling it unreachable', async () => {

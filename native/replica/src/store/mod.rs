@@ -34,7 +34,7 @@ use self::bandwidth::Limiter;
 use self::deadline::Link;
 pub(crate) use self::deletion::is_allowed;
 use self::past::{Past, PastBucket};
-use crate::error::{Context, Error, REFUSED, Result, UNREACHABLE, fail};
+use crate::error::{Context, Error, INVALID, REFUSED, Result, UNREACHABLE, fail};
 use crate::threads::lock;
 
 /// The object that makes a store a repository.
@@ -76,10 +76,16 @@ fn listed(meta: &ObjectMeta) -> Listed {
     }
 }
 
-/// A failed listing has its status only as text.
+/// A failed request for a token has its status only as text.
 fn is_denial(cause: &StoreError) -> bool {
     matches!(cause, StoreError::PermissionDenied { .. } | StoreError::Unauthenticated { .. })
         || ["code: 401 ", "code: 403 "].iter().any(|text| cause.to_string().contains(text))
+}
+
+/// The client could not form the request, which it also reports only as text.
+fn is_malformed(cause: &StoreError) -> bool {
+    let texts = ["HTTP error: Invalid URI", "HTTP error: failed to parse header value"];
+    texts.iter().any(|text| cause.to_string().contains(text))
 }
 
 /// Adds a piece of an answer, whose body may be longer than its headers say.
@@ -192,6 +198,10 @@ impl Store {
             Err(StoreError::NotFound { .. } | StoreError::AlreadyExists { .. }) => Ok(None),
             Err(cause) if is_denial(&cause) => {
                 fail(REFUSED, format!("{} denies access: {cause}", self.url))
+            }
+            Err(cause) if is_malformed(&cause) => {
+                let advice = "look for spaces and line breaks in its address, region and keys";
+                fail(INVALID, format!("{}: {cause}; {advice}", self.url))
             }
             Err(StoreError::Generic { source, .. }) => Err(source).context(UNREACHABLE, &self.url),
             Err(cause) => Err(cause).context(UNREACHABLE, &self.url),
