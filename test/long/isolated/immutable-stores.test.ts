@@ -76,6 +76,8 @@ describe.each([
     };
     expect(await repository.seal({ ...main, seal: { successor: 'next', epoch: 2 } })).toMatchObject({ won: true });
     const next = { vm: 'db', branch: 'next', sequence: 1 };
+    // The store tells the time in seconds, and a point of the newest one's second has no age.
+    await nextSecond();
     await repository.createBranch({ ...next, epoch: 2, parent: point });
     expect([await maintain(), await maintain(), await maintain()]).toEqual([0, 0, 0]);
     isLocked = () => false;
