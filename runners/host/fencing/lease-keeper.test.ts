@@ -25,8 +25,8 @@ function stage(change: {
   readonly witnessEndsAtMs?: number;
   /** The entry with which the ledger refuses a renewal under the image's stamp. */
   readonly later?: object;
-  /** The reply to `query-status`. */
-  readonly status?: string;
+  /** The reply to `query-status`; null if there is none. */
+  readonly status?: string | null;
 } = {}) {
   const proposed: LedgerEvent[] = [];
   const told: Record<string, unknown>[] = [];
@@ -65,8 +65,12 @@ function stage(change: {
       living: async () => Promise.resolve([vm]),
       spec: async () => Promise.resolve({ failover: change.failover ?? 'automatic' }),
       identity: async () => Promise.resolve({ imageStamp: 7, incarnation: 'here' }),
-      monitor: async () => new VmMonitor(
-        { execute: async () => ({ status: change.status ?? 'postmigrate' }) } as never),
+      monitor: async () => new VmMonitor({
+        execute: async () => {
+          if (change.status === null) throw new CodedError('vmm/timeout', 'query-status');
+          return { status: change.status ?? 'postmigrate' };
+        },
+      } as never),
       paths: () => ({ guardSocket: '/guard.sock' }),
     } as unknown as LeaseKeeperOptions['hypervisor'],
     admitNics: async (_vm: unknown, leaseMs: number) => {
@@ -140,7 +144,7 @@ test('the source of a migration stays responsive within the witness lease, and i
 
 test.each([
   { leasePaused: true }, { status: 'running' }, { status: 'suspended' },
-  { status: 'finish-migrate' }, { status: 'paused' },
+  { status: 'finish-migrate' }, { status: 'paused' }, { status: 'internal-error' }, { status: null },
 ] as const)('a source whose vCPUs may run gets no lease, whatever the ledger grants: %j', async (change) => {
   const { keeper, told } = stage({ later: migrated, ...change });
   await keeper.renewAll();
