@@ -4,7 +4,7 @@ use object_store::{Error as StoreError, ObjectStoreExt};
 use tokio::time::timeout;
 
 use super::deadline::{ANSWER, no_answer};
-use super::{Listed, Store};
+use super::{Listed, Store, mentions};
 use crate::error::{REFUSED, Result};
 use crate::threads::{REQUESTS, parallel};
 
@@ -33,7 +33,7 @@ impl Store {
     pub(crate) fn delete_at_once(&self, path: &str) -> Result<()> {
         self.check_writable()?;
         self.run_once(async |objects| match timeout(ANSWER, objects.delete(&path.into())).await {
-            Ok(Err(cause)) if REFUSALS.iter().any(|text| cause.to_string().contains(text)) => {
+            Ok(Err(cause)) if mentions(&cause, &REFUSALS) => {
                 Err(StoreError::PermissionDenied { path: path.into(), source: cause.into() })
             }
             Ok(outcome) => outcome,

@@ -76,16 +76,20 @@ fn listed(meta: &ObjectMeta) -> Listed {
     }
 }
 
+fn mentions(cause: &StoreError, texts: &[&str]) -> bool {
+    let message = cause.to_string();
+    texts.iter().any(|text| message.contains(text))
+}
+
 /// A failed request for a token has its status only as text.
 fn is_denial(cause: &StoreError) -> bool {
     matches!(cause, StoreError::PermissionDenied { .. } | StoreError::Unauthenticated { .. })
-        || ["code: 401 ", "code: 403 "].iter().any(|text| cause.to_string().contains(text))
+        || mentions(cause, &["code: 401 ", "code: 403 "])
 }
 
 /// The client could not form the request, which it also reports only as text.
 fn is_malformed(cause: &StoreError) -> bool {
-    let texts = ["HTTP error: Invalid URI", "HTTP error: failed to parse header value"];
-    texts.iter().any(|text| cause.to_string().contains(text))
+    mentions(cause, &["HTTP error: Invalid URI", "HTTP error: failed to parse header value"])
 }
 
 /// Adds a piece of an answer, whose body may be longer than its headers say.

@@ -144,8 +144,8 @@ export class VmmReplicator extends Replicator {
     const capture = this.hasLeft ? await this.captureOfVmm() : null;
     if (capture === null || migration === null) return this.rest({ isStored: false });
     const { incarnation, imageStamp } = await this.#hypervisor.identity(this.vm);
-    const { status } = await capture.target.qmp.execute('query-status', { reply: statusReply });
-    const isSource = imageStamp === epoch - 1 && status === 'postmigrate';
+    const isSource = imageStamp === epoch - 1
+      && await (await this.#hypervisor.monitor(this.vm)).isMigrated();
     if (!isSource) return this.rest({ isStored: false });
     await capture.tidy();
     const session = await this.#sessionFor(attempt, imageStamp, incarnation);
