@@ -54,7 +54,7 @@ const benchmarks: Readonly<Record<string, string>> = {
   'migrate-1GiB': `${migrations} --memory 1GiB --data 410MiB`,
   'migrate-4GiB': `${migrations} --memory 4GiB --data 1638MiB`,
   'size-disk': 'size --disk 1GiB,2TiB --memory 192MiB --data 0 --dirty-rate 1MB/s --rate 12.5MB/s '
-    + '--rtt 50 --runs 1 --watch 1',
+    + '--rtt 50 --runs 3 --watch 1',
   'size-memory': 'size --memory 6.4GiB,64GiB --runs 2',
   'upgrade': 'upgrade --rate 12.5MB/s',
 };
