@@ -77,6 +77,7 @@ describe('opening', () => {
   it.each([
     { region: 'us-east-1\n' }, { endpoint: 'http://127.0.0.1:1/a b' },
     { credentials: { aws_access_key_id: 'id\n', aws_secret_access_key: 'secret' } },
+    { url: 'gs://points/east', credentials: { google_bearer_token: 'to\nken' } },
   ])('reports settings that no request can carry: %j', async (change) => {
     const repository = new Repository({
       url: 's3://points/east', endpoint: 'http://127.0.0.1:1', key: '0'.repeat(64),

@@ -89,7 +89,10 @@ fn is_denial(cause: &StoreError) -> bool {
 
 /// The client could not form the request, which it also reports only as text.
 fn is_malformed(cause: &StoreError) -> bool {
-    mentions(cause, &["HTTP error: Invalid URI", "HTTP error: failed to parse header value"])
+    mentions(cause, &[
+        "HTTP error: Invalid URI", "HTTP error: Invalid Header Value",
+        "HTTP error: failed to parse header value",
+    ])
 }
 
 /// Adds a piece of an answer, whose body may be longer than its headers say.

@@ -20,6 +20,8 @@ use crate::threads::lock;
 const RETRIES_MAX: u32 = 5;
 /// The longest real answer is a page of 5,000 versions from Azure.
 const ANSWER_BYTES_MAX: usize = 32 << 20;
+/// What `object_store` takes for true. Its builders return an option as the user wrote it.
+const TRUE: [&str; 5] = ["true", "1", "on", "yes", "y"];
 
 /// Keeps the last client that a builder makes. That is the bucket's, with the user's options.
 #[derive(Clone, Debug, Default)]
@@ -44,13 +46,18 @@ fn failed(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> StoreEr
 /// Each constructor also returns the bucket's address.
 impl Provider {
     pub(super) fn s3(from: &AmazonS3Builder, store: AmazonS3, name: &str) -> (Self, String) {
-        use AmazonS3ConfigKey::{Endpoint, Region, S3Endpoint, VirtualHostedStyleRequest};
+        use AmazonS3ConfigKey::{
+            Endpoint, Region, S3Endpoint, UseDualstackEndpoint, VirtualHostedStyleRequest,
+        };
         let option = |key| from.get_config_value(&key);
+        let is_on = |key| option(key).is_some_and(|value| TRUE.contains(&&*value.to_lowercase()));
         let region = option(Region).unwrap_or("us-east-1".into());
-        let is_virtual = option(VirtualHostedStyleRequest).is_some_and(|value| value == "true");
         let address = match option(S3Endpoint).or(option(Endpoint)) {
-            Some(endpoint) if is_virtual => endpoint,
+            Some(endpoint) if is_on(VirtualHostedStyleRequest) => endpoint,
             Some(endpoint) => format!("{}/{name}", endpoint.trim_end_matches('/')),
+            None if is_on(UseDualstackEndpoint) => {
+                format!("https://s3.dualstack.{region}.amazonaws.com/{name}")
+            }
             None => format!("https://s3.{region}.amazonaws.com/{name}"),
         };
         (Self::S3 { store, region }, address)
@@ -143,5 +150,32 @@ impl Store {
     ) -> Result<Option<String>> {
         let request = request.context(INVALID, &self.url)?.map(Into::into);
         self.run(async |_| self.link.wait(PAGE_BYTES, bucket.send(&request)).await)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn s3_address(options: &[(&str, &str)]) -> String {
+        let builder = AmazonS3Builder::new().with_bucket_name("points").with_region("eu-west-1");
+        let builder = builder.with_access_key_id("id").with_secret_access_key("secret");
+        let builder = options.iter().fold(builder, |builder, &(name, value)| {
+            builder.with_config(name.parse().unwrap(), value)
+        });
+        Provider::s3(&builder, builder.clone().build().unwrap(), "points").1
+    }
+
+    #[test]
+    fn own_requests_follow_the_options_that_choose_the_address() {
+        assert_eq!(s3_address(&[]), "https://s3.eu-west-1.amazonaws.com/points");
+        for on in ["true", "True", "1"] {
+            assert_eq!(s3_address(&[("aws_use_dualstack_endpoint", on)]),
+                "https://s3.dualstack.eu-west-1.amazonaws.com/points");
+            let hosted = [("endpoint", "https://127.0.0.1"), ("virtual_hosted_style_request", on)];
+            assert_eq!(s3_address(&hosted), "https://127.0.0.1");
+        }
+        let plain = [("endpoint", "https://127.0.0.1"), ("virtual_hosted_style_request", "off")];
+        assert_eq!(s3_address(&plain), "https://127.0.0.1/points");
     }
 }
