@@ -4,7 +4,8 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { describeWith, missingPrograms, missingRoot } from '../../test/support/lab-needs.ts';
 import { checkDigest } from './checksum.mjs';
-import { runProgram } from './process.mjs';
+import { installLocked } from './node-packages.mjs';
+import { endChildren, runProgram } from './process.mjs';
 import { checkKernel, isAtLeast, parseVersion } from './requirements.mjs';
 import { Stamps, digestOf, takeLock } from './stamps.mjs';
 import { stepsFor } from './steps.mjs';
@@ -69,6 +70,8 @@ describe('stamps', () => {
     stamps.set('step', 'd1');
     expect(stamps.holds('step', 'd1')).toBe(true);
     expect(stamps.holds('step', 'd2')).toBe(false);
+    stamps.clear('step');
+    expect(stamps.holds('step', 'd1')).toBe(false);
   });
 });
 
@@ -138,6 +141,37 @@ it.each([
   expect(names).toContain(name);
   expect(names.slice(0, names.indexOf(name))).toEqual(expect.arrayContaining(steps[names.indexOf(name)]!.after));
 });
+
+it('installs npm packages whole after an interrupted installation', async () => {
+  const root = join(folder, 'project');
+  for (const name of ['package', 'bin']) mkdirSync(join(root, name), { recursive: true });
+  writeFileSync(join(root, 'package/package.json'), '{"name":"part","version":"1.0.0"}');
+  writeFileSync(join(root, 'package/index.js'), '');
+  writeFileSync(join(root, 'package.json'), '{"dependencies":{"part":"file:part.tgz"}}');
+  writeFileSync(join(root, '.npmrc'), `offline=true\naudit=false\nupdate-notifier=false\ncache=${root}/cache\n`);
+  await runProgram('sh', ['-ec', 'tar -czf part.tgz package; npm install --prefix=. --no-global'], { cwd: root });
+  const code = join(root, 'node_modules/part/index.js');
+
+  // Like npm, it carries on after SIGTERM.
+  writeFileSync(join(root, 'bin/npm'), `#!/bin/sh\ntrap '' TERM\nrm ${code}\necho unpacking\nsleep 10\n`, { mode: 0o755 });
+  onTestFinished(() => void vi.unstubAllEnvs());
+  vi.stubEnv('PATH', `${root}/bin:${process.env['PATH']}`);
+  await expect(installLocked({ root, log: undefined, onLine: endChildren })).rejects.toThrow(/ended with SIGKILL/);
+
+  vi.unstubAllEnvs();
+  await installLocked({ root, log: undefined, onLine: undefined });
+  expect(existsSync(code)).toBe(true);
+
+  // A finished installation is kept with what was compiled in it, also if npm then fails.
+  const compiled = join(root, 'node_modules/part/binding.node');
+  writeFileSync(compiled, '');
+  writeFileSync(join(root, 'bin/npm'), '#!/bin/sh\necho ENOTFOUND\nexit 1\n');
+  vi.stubEnv('PATH', `${root}/bin:${process.env['PATH']}`);
+  await expect(installLocked({ root, log: undefined, onLine: undefined })).rejects.toThrow(/not reached/);
+  vi.unstubAllEnvs();
+  await installLocked({ root, log: undefined, onLine: undefined });
+  expect(existsSync(compiled)).toBe(true);
+}, 120_000);
 
 describeWith('system packages', [...missingRoot(), ...missingPrograms('dpkg')], () => {
   it('are installed after an interrupted dpkg', async () => {

@@ -68,6 +68,7 @@ const runStep = async (step, { stamps, progress, env }) => {
   let outcome = 'cached';
   if (digest === null || !isMade || !stamps.holds(stamp, digest)) {
     progress.start(step.name);
+    stamps.clear(stamp);
     try {
       const onLine = (line) => progress.detail(step.name, line);
       outcome = await step.run({ root, cache, env, log, onLine }) ?? 'done';
@@ -93,7 +94,7 @@ const runSteps = async (steps, context) => {
       return runStep(step, context).catch((error) => {
         failure ??= error;
         // What else runs would only be waited for.
-        endChildren('SIGTERM');
+        endChildren();
         return null;
       });
     }));
@@ -147,7 +148,7 @@ const runNext = (options) => new Promise((done) => {
 const main = async () => {
   const options = parseArguments(process.argv.slice(2));
   const interrupted = (signal) => {
-    endChildren('SIGTERM');
+    endChildren();
     process.stderr.write('\ninterrupted: run it again to resume\n');
     process.exit(128 + constants.signals[signal]);
   };

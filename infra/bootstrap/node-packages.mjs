@@ -1,6 +1,6 @@
 // Installs the npm packages of the lockfile, Node 24 among them. No install script runs by itself,
 // whatever npm's version; the one that is needed (zstd's binding) is run by name.
-import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { SetupError, runProgram } from './process.mjs';
 
@@ -12,11 +12,23 @@ const localOptions = [
 export const installLocked = async ({ root, log, onLine }) => {
   const lockfile = join(root, 'package-lock.json');
   const locked = readFileSync(lockfile);
+  // npm takes a half-unpacked package for installed, so what a killed run left cannot be used.
+  const modules = join(root, 'node_modules');
+  const unfinished = join(modules, '.unfinished');
+  if (existsSync(unfinished)) rmSync(modules, { recursive: true });
+  mkdirSync(modules, { recursive: true });
+  writeFileSync(unfinished, '');
   // Not `npm ci`: it refuses a lockfile in which a platform's optional binary was never published.
   try {
     await runProgram('npm', ['install', '--ignore-scripts', ...localOptions], {
-      cwd: root, log, onLine,
+      // After SIGTERM it unpacks the rest and then deletes it all, under the next run.
+      cwd: root, log, onLine, endSignal: 'SIGKILL',
     });
+    rmSync(unfinished, { force: true });
+  } catch (error) {
+    // After a failure of its own, npm has restored the earlier packages.
+    if (!error.signal) rmSync(unfinished, { force: true });
+    throw error;
   } finally {
     if (!readFileSync(lockfile).equals(locked)) writeFileSync(lockfile, locked);
   }

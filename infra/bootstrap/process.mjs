@@ -21,10 +21,11 @@ const explanations = [
 
 const explain = (text) => explanations.find(([pattern]) => pattern.test(text))?.[1];
 
-const children = new Set();
+/** With the signal that ends each. */
+const children = new Map();
 /** Ends what was started when the bootstrap itself is ended: nothing is left behind. */
-export const endChildren = (signal) => {
-  for (const child of children) {
+export const endChildren = () => {
+  for (const [child, signal] of children) {
     try { process.kill(-child.pid, signal); } catch { /* it has ended already */ }
   }
 };
@@ -43,14 +44,14 @@ export const findProgram = (name, searchPath = process.env.PATH ?? '') => {
 
 /** Runs to the end and returns stdout; throws SetupError with the reason otherwise. */
 export const runProgram = (command, args, options = {}) => new Promise((resolve, reject) => {
-  const { cwd, env, log, onLine, timeoutMs } = options;
+  const { cwd, env, log, onLine, timeoutMs, endSignal = 'SIGTERM' } = options;
   if (log) mkdirSync(dirname(log), { recursive: true });
   const sink = log ? createWriteStream(log, { flags: 'a' }) : null;
   // A process group of its own, so that an interrupt takes the compilers with it.
   const child = spawn(command, args, {
     cwd, env, stdio: ['ignore', 'pipe', 'pipe'], detached: true,
   });
-  children.add(child);
+  children.set(child, endSignal);
   const timer = timeoutMs && setTimeout(() => process.kill(-child.pid, 'SIGKILL'), timeoutMs);
   let stdout = '';
   const tail = [];
@@ -77,6 +78,7 @@ export const runProgram = (command, args, options = {}) => new Promise((resolve,
     if (code === 0) return finish();
     const text = tail.join('\n');
     const reason = explain(text) ?? `${command} ended with ${code ?? signal}`;
-    finish(new SetupError(`${reason}${log ? ` (log: ${log})` : ''}\n${text}`));
+    const error = new SetupError(`${reason}${log ? ` (log: ${log})` : ''}\n${text}`);
+    finish(Object.assign(error, { signal }));
   });
 });

@@ -48,6 +48,10 @@ export class Stamps {
     writeFileSync(`${path}.${process.pid}`, digest);
     renameSync(`${path}.${process.pid}`, path);
   }
+
+  clear(name) {
+    rmSync(join(this.#folder, name), { force: true });
+  }
 }
 
 /** When a process began, in clock ticks since boot: distinguishes a reused process id. */

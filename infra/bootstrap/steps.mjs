@@ -153,7 +153,9 @@ const buildGuest = (...args) => async ({ log, onLine, env }) => {
 /** The download does not wait for the compiler. */
 const guestSteps = [
   {
-    name: 'guest packages', after: ['system packages'], inputs: { paths: ['lab/guest'], words: [] },
+    // The Node.js that runs this may be among the npm packages.
+    name: 'guest packages', after: ['system packages', 'npm packages'],
+    inputs: { paths: ['lab/guest'], words: [] },
     outputs: [join(cache, 'guest-packages')], run: buildGuest('--packages'),
   },
   {

@@ -50,7 +50,7 @@ const installers = {
     const manifest = { private: true, dependencies: { azurite: '3.37.0' } };
     writeFileSync(join(folder, 'package.json'), JSON.stringify(manifest));
     return runProgram('npm', ['install', '--ignore-scripts', '--no-audit', '--no-fund'],
-      { ...options, cwd: folder });
+      { ...options, cwd: folder, endSignal: 'SIGKILL' });
   },
   // Azure's API models and a record of its VM sizes. Tests read their files and run none.
   'azure-models': (folder, options) => fromPypi(folder, [
