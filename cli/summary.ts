@@ -193,6 +193,7 @@ export function migrationResult(
     fields: {
       outcome: outcome.kind, ...links, vm: outcome.vm, source: outcome.source,
       target: outcome.target, ...(outcome.offline && { offline: true }), ...fields,
+      ...(outcome.wasRebooted && { wasRebooted: true }),
       ...(outcome.torn === undefined ? {} : { torn: outcome.torn }),
       ...(outcome.kind === 'failed' ? { failure: outcome.failure, runsOn: outcome.runsOn } : {}),
       ...(outcome.kind === 'damaged' ? { exactness: outcome.exactness } : {}),

@@ -156,6 +156,8 @@ export interface MigrationNames {
   readonly target: HostName;
   /** Set if the VM is stopped. It stays stopped, and `runsOn` names the host that has it. */
   readonly offline?: true;
+  /** Set if the source has booted the VM cold during a migration that failed or was cancelled. */
+  readonly wasRebooted?: true;
   /** Absent if no switchover was interrupted. */
   readonly torn?: InterruptedSwitchovers | undefined;
 }

@@ -38,7 +38,7 @@ export const failures = {
   'vm/stopped-itself': row('The guest shut down during the migration', false, 'nobody',
     'Start it again with `novacron vm start VM`.'),
   'vm/memory-lost': row(
-    'The VM was rebooted: its QEMU process died on the target, or its host was lost',
+    'The VM was rebooted: its QEMU process died, or its host was lost',
     false, 'operator',
     'Data that was only in memory is lost. See `novacron why VM` and the QEMU log for the cause.'),
   'vm/power-cut': row('The guest did not shut down, so its power was cut', false, 'operator',

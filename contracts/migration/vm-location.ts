@@ -32,13 +32,18 @@ export interface VmLocation {
   readonly other: OpenMigration | null;
 }
 
+type VmState = Readonly<Partial<Record<'offline' | 'wasRebooted', true>>>;
+
 /** Describes the VM of an outcome on `host`, for reports. */
-export const stateOn = ({ offline }: { readonly offline?: true }, host: string): string =>
-  `${offline === true ? 'is stopped' : 'runs'} on ${host}`;
+export const stateOn = ({ offline, wasRebooted }: VmState, host: string): string =>
+  (wasRebooted === true ? `was rebooted on ${host}, and lost what was only in memory`
+    : `${offline === true ? 'is stopped' : 'runs'} on ${host}`);
 
 /** Where a failed migration left its VM, for reports. */
 export const whereItRuns = (
-  { source, runsOn, ...outcome }:
-    Readonly<Record<'source' | 'runsOn', HostName | null>> & { readonly offline?: true },
-): string => (runsOn !== null ? stateOn(outcome, runsOn)
-  : source === null ? 'was not touched' : 'runs nowhere');
+  { source, runsOn, ...outcome }: Readonly<Record<'source' | 'runsOn', HostName | null>> & VmState,
+): string => {
+  const host = outcome.wasRebooted === true ? source : runsOn;
+  if (host !== null) return stateOn(outcome, host);
+  return source === null ? 'was not touched' : 'runs nowhere';
+};

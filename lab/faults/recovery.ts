@@ -48,9 +48,10 @@ interface Order {
 
 export const wordsOf = (outcome: MigrationOutcome | null): string => {
   if (outcome === null) return 'still open';
-  if (outcome.kind !== 'failed') return outcome.kind;
+  const reboot = outcome.wasRebooted === true ? ', rebooted' : '';
+  if (outcome.kind !== 'failed') return `${outcome.kind}${reboot}`;
   const undone = outcome.compensationFailures.map(({ code }) => code).join(', ');
-  return `failed: ${outcome.failure.code}${undone === '' ? '' : `, not undone: ${undone}`}`;
+  return `failed: ${outcome.failure.code}${reboot}${undone && `, not undone: ${undone}`}`;
 };
 
 /** Asked again while Temporal is away. */
@@ -112,8 +113,8 @@ export function contradictionOf(
   { owner, isSameBoot }: { readonly owner: string | null; readonly isSameBoot: boolean },
 ): string | null {
   if (outcome === null || owner === null) return null;
-  const isToldDown = outcome.kind === 'damaged' || (outcome.kind === 'failed'
-    && (outcome.runsOn === null ? outcome.source !== null
+  const isToldDown = outcome.kind === 'damaged' || outcome.wasRebooted === true
+    || (outcome.kind === 'failed' && (outcome.runsOn === null ? outcome.source !== null
       : outcome.failure.code === 'vm/memory-lost'));
   if (isToldDown && isSameBoot) {
     return `Temporal says that the VM stopped (${wordsOf(outcome)}), but the same boot answers`;

@@ -133,6 +133,8 @@ describe('contradictionOf', () => {
     [failed('vm/memory-lost', 'h2'), 'h2', false, null],
     [failed('vm/memory-lost', 'h2'), 'h2', true, 'the same boot answers'],
     [{ ...failed('ownership/unreachable', null), source: null }, 'h1', true, null],
+    [{ ...failed('ownership/refused', 'h1'), wasRebooted: true }, 'h1', false, null],
+    [{ ...failed('ownership/refused', 'h1'), wasRebooted: true }, 'h1', true, 'the same boot answers'],
     [{ kind: 'damaged' }, 'h2', true, 'the same boot answers'],
     [{ kind: 'completed' }, 'h1', true, 'on h2; the ledger says h1'],
     [{ kind: 'cancelled' }, 'h2', true, 'on h1; the ledger says h2'],

@@ -152,6 +152,17 @@ describe('migrate', () => {
     expect(run.last).toMatchObject({ ok: false, exitCode: expected, outcome: 'failed', runsOn,
       failure: { code, detail: 'h2: 1 GiB free' } });
   });
+  it.each([
+    { kind: 'failed', runsOn: 'h1' as HostName, failure: failureReport('ownership/refused', 'the epoch is 2') },
+    { kind: 'failed', runsOn: null, failure: failureReport('vmm/gone', 'SIGKILL') },
+    { kind: 'cancelled', by: 'ada' },
+  ] as const)('says that the VM was rebooted during a migration that ends as $kind, on $runsOn', async (fields) => {
+    const on = () => scene({ outcome: { version: 1, migration, vm: spec.name as never, wasRebooted: true,
+      source: 'h1' as HostName, target: 'h2' as HostName, compensationFailures: [], ...fields } });
+    const words = ['migrate', 'db', '--to', 'h2', '--watch'];
+    expect((await novacron(on(), ...words)).stdout).toContain('was rebooted on h1, and lost what was only in memory');
+    expect((await novacron(on(), ...words, '--json')).last).toMatchObject({ wasRebooted: true });
+  });
   it.each([['host/unknown', 3], ['ownership/unreachable', 6]] as const)(
     'does not call a VM down that the move never found: %s', async (code, expected) => {
       const on = scene({ outcome: { version: 1, kind: 'failed', migration, vm: spec.name as never,

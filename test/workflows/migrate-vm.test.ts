@@ -437,8 +437,10 @@ describe.skipIf(bench.env === null)('migrateVm', () => {
       if (centre.since === null) await centre.takeBack(vm, null);
       centre.since = 'migration/taken-back';
     });
-    expect(await move('r2')).toMatchObject({
+    const outcome = await move('r2');
+    expect(outcome).toMatchObject({
       kind: 'failed', failure: { code: 'migration/taken-back' }, runsOn: hostA });
+    expect(outcome).not.toHaveProperty('wasRebooted');
     expect(await centre.entry(vm)).toMatchObject({ phase: 'owned', owner: hostA });
     expect(centre.whereRuns(vm)).toEqual([hostA]);
   });
@@ -579,6 +581,13 @@ describe.skipIf(bench.env === null)('migrateVm', () => {
       failure: { code, detail: `another request moved ${vm} from ${hostA} to ${winner} meanwhile` },
     });
     expect(centre.whereRuns(vm)).toEqual([winner]);
+  });
+
+  it('says that the source has rebooted the VM during the preflight', async () => {
+    centre.faults.set('checkTarget', () => centre.bootAnew(vm));
+    expect(await move('r1')).toMatchObject({
+      kind: 'failed', failure: { code: 'ownership/refused' }, runsOn: hostA, wasRebooted: true });
+    expect(centre.whereRuns(vm)).toEqual([hostA]);
   });
 
   it('refuses another target while a move runs, with the running id', async () => {

@@ -102,6 +102,7 @@ function Ended({ outcome, budgetMs }: { outcome: MigrationOutcome; budgetMs: num
           <p>
             {outcome.kind === 'cancelled' && `Cancelled by ${outcome.by}. `}
             {host === null ? 'See the state of ' : `${host} has `}<VmLink vm={outcome.vm} />.
+            {outcome.wasRebooted && ' It was rebooted, and lost what was only in memory.'}
           </p>
         </Card>
       </>

@@ -111,6 +111,10 @@ export class MigrationRun {
   get step(): StepInput {
     return resultOf('locate', this.#step);
   }
+  /** The VM's epoch on the source. Null if the choice of a target failed before `locate`. */
+  get epochBefore(): number | null {
+    return this.#step?.epoch ?? null;
+  }
   get running(): RunningVm {
     return resultOf('preflight', this.#running);
   }

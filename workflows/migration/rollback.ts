@@ -9,7 +9,7 @@ import { failureOf } from '../failure-of.ts';
 import { patches } from '../patches.ts';
 import { withInterruption } from '../policy/interrupted-switchover.ts';
 import {
-  alreadyOnTarget, lostWithHost, migratedMeanwhile, namingLimit, runsOnAfter,
+  alreadyOnTarget, lostWithHost, migratedMeanwhile, namingLimit, runsOnAfter, withReboot,
 } from '../policy/outcome.ts';
 import { briefControlSteps, controlSteps, decidingSteps } from '../step-options.ts';
 import type { MigrationRun } from './migration-run.ts';
@@ -43,8 +43,10 @@ export async function rollBack(
   const undone = await undoOrRetry(
     run, failedOverTo === undefined ? cause : lostWithHost(failedOverTo));
   const givenTo = failedOverTo ?? await readFailover(run);
-  const movedTo = givenTo === null ? await readNewLocation(run) : null;
-  const { names, cancelledBy, input } = run;
+  const location = givenTo === null ? await readLocation(run) : null;
+  const { cancelledBy, input } = run;
+  const movedTo = location?.host === run.names.source ? null : location;
+  const names = withReboot(run.names, run.epochBefore, location);
   const isOvertaken = movedTo !== null && !run.isReserved && !movedTo.inMigration;
   const failure = givenTo !== null ? lostWithHost(givenTo)
     : isOvertaken && cancelledBy === null ? migratedMeanwhile(names, movedTo.host) : undone;
@@ -103,9 +105,8 @@ async function readFailover(run: MigrationRun): Promise<HostName | null> {
     .then(({ failedOverTo }) => failedOverTo ?? null, () => null);
 }
 
-/** The VM's location if it has left the source, as it does when another request wins a race. */
-async function readNewLocation({ status }: MigrationRun): Promise<VmLocation | null> {
+/** Another request may have won a race for the VM, or its QEMU may have died. */
+async function readLocation({ status }: MigrationRun): Promise<VmLocation | null> {
   if (status.source === null || !patched(patches.readsHostAfterRollback)) return null;
-  const location = await briefControlSteps.locate({ vm: status.vm }).catch(() => null);
-  return location?.host === status.source ? null : location;
+  return briefControlSteps.locate({ vm: status.vm }).catch(() => null);
 }

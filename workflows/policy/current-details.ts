@@ -25,7 +25,8 @@ function outcomeText(outcome: MigrationOutcome): string {
         + `${outcome.figures.rounds} rounds`;
     case 'cancelled':
       return `**cancelled** by ${outcome.by}: \`${outcome.vm}\` stays on `
-        + `\`${outcome.runsOn ?? outcome.source ?? 'its host'}\``;
+        + `\`${outcome.runsOn ?? outcome.source ?? 'its host'}\``
+        + (outcome.wasRebooted ? ', where it was rebooted' : '');
     case 'damaged':
       return `**damaged**: \`${outcome.vm}\` is paused on \`${outcome.target}\`: `
         + `${outcome.exactness.detail}. Both images are kept; decide with `

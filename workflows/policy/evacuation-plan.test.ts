@@ -57,6 +57,16 @@ describe('a survey', () => {
     expect(rows.find(({ vm }) => vm === 'back')?.attempts, 'ids are not used twice').toBe(2);
   });
 
+  it.each([
+    { failure: failureReport('vm/memory-lost', 'x') },
+    { failure: failureReport('ownership/refused', 'x'), wasRebooted: true },
+  ])('queues a VM that was rebooted on its source, and keeps a warning: $failure.code', (fields) => {
+    const outcome = { kind: 'failed', source: h1, runsOn: h1, compensationFailures: [], ...fields };
+    const row = rowAfterMigration(rowOf('a'), outcome as unknown as MigrationOutcome, 1);
+    expect(rowsAfterInventory([row], estimateOf(vmOf('a'))))
+      .toMatchObject([{ state: 'waiting', warnings: [{ code: 'vm/memory-lost' }] }]);
+  });
+
   it('queues a stopped VM, also one whose guest shut down during its live migration', () => {
     const offline = { desired: 'stopped', offline: true } as const;
     const rows = rowsAfterInventory(

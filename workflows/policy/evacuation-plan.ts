@@ -50,9 +50,10 @@ function seen(row: EvacuationRow, vm: InventoryVm): EvacuationRow {
     const failure = failureReport('vm/not-running', `${vm.vm} is stopped; its disks are here`);
     return { ...row, state: 'skipped', failure };
   }
-  // It came back: it is as new, but for the ids that its tries have used.
+  // It came back: it is as new, but for the ids that its tries have used and what they cost.
   if (row.state === 'moved' || row.state === 'left') {
-    return { ...fresh(vm), attempts: row.attempts };
+    const { attempts, warnings } = row;
+    return { ...fresh(vm), attempts, ...(warnings && { warnings }) };
   }
   const stays = row.state === 'skipped' && row.failure !== null
     && !reconsidered.includes(row.failure.code)
@@ -167,7 +168,9 @@ function warningsOf(outcome: MigrationOutcome): readonly FailureReport[] {
   if (outcome.kind === 'damaged') return [];
   if (outcome.kind === 'completed') return outcome.warnings;
   const isLost = outcome.kind === 'failed' && outcome.failure.code === 'vm/memory-lost';
-  return [...(isLost ? [outcome.failure] : []), ...outcome.compensationFailures];
+  const losses = isLost ? [outcome.failure] : outcome.wasRebooted
+    ? [failureReport('vm/memory-lost', `${outcome.source} booted it cold`)] : [];
+  return [...losses, ...outcome.compensationFailures];
 }
 
 /** The row after a migration. A VM whose migration a user cancelled is not retried. */

@@ -7,6 +7,7 @@ import type {
 } from '../../contracts/migration.ts';
 import type { PostCopyStalls } from '../../contracts/migration/post-copy.ts';
 import { formatBytes } from '../../contracts/units.ts';
+import type { VmLocation } from '../../contracts/vm-lifecycle.ts';
 
 export const initialStatus = (
   { vm, target, policy, carried }: MigrateVmInput,
@@ -63,6 +64,16 @@ export const migratedMeanwhile = (
 
 export const lostWithHost = (to: HostName): FailureReport =>
   failureReport('vm/memory-lost', `its host was lost, and the ledger gave it to ${to}`);
+
+/** A cold boot raises the epoch by one. A revert or a round trip adds two. */
+export function withReboot(
+  names: MigrationNames, epochBefore: number | null, now: VmLocation | null,
+): MigrationNames {
+  // Giving the VM up to a recovery adds one too, but stops it.
+  const isRunning = now?.desired === 'running' && names.offline !== true;
+  return isRunning && now.host === names.source && now.epoch - 1 === epochBefore
+    ? { ...names, wasRebooted: true } : names;
+}
 
 const runsNowhere: readonly FailureCode[] = ['vm/stopped-itself', 'vmm/gone', 'vm/not-running'];
 

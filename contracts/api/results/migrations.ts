@@ -51,7 +51,7 @@ export const migrationOutcome = named('MigrationOutcome', {
   migration: text, vm: text, source: text.nullable(), target: text,
   ...optional({
     figures, digest: text, epochBefore: count, epochAfter: count, offline: truth,
-    wasOnTarget: truth, by: text, runsOn: text.nullable(),
+    wasOnTarget: truth, wasRebooted: truth, by: text, runsOn: text.nullable(),
     warnings: failures, failure, compensationFailures: failures,
     exactness: z.object({
       kind: text, detail: text, wrongPageCount: count, repairedPageCount: count,
