@@ -161,9 +161,9 @@ mod tests {
         let builder = AmazonS3Builder::new().with_bucket_name("points").with_region("eu-west-1");
         let builder = builder.with_access_key_id("id").with_secret_access_key("secret");
         let builder = options.iter().fold(builder, |builder, &(name, value)| {
-            builder.with_config(name.parse().unwrap(), value)
+            builder.with_config(name.parse().expect("an option"), value)
         });
-        Provider::s3(&builder, builder.clone().build().unwrap(), "points").1
+        Provider::s3(&builder, builder.clone().build().expect("a store"), "points").1
     }
 
     #[test]
