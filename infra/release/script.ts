@@ -23,7 +23,8 @@ export async function runScript(
   const logs = ['stdout.log', 'stderr.log'].map((name) => openSync(join(folder, name), 'w'));
   const child = spawn('npm', ['run', '--silent', script, '--', ...words, '--json'], {
     cwd: root, detached: true, stdio: ['ignore', ...logs],
-    env: { ...process.env, NOVACRON_LOGS: join(folder, 'labs') },
+    // Colours would hide a failed test from `showsFailure`.
+    env: { ...process.env, NOVACRON_LOGS: join(folder, 'labs'), NO_COLOR: '1' },
   });
   for (const log of logs) closeSync(log);
   await once(child, 'exit', { signal }).catch((error: unknown) => {
