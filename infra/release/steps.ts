@@ -73,7 +73,8 @@ const testsThatRunAlone = [
   'apparmor', 'bench-peers', 'cpu-share', 'direct-io', 'evacuation', 'failover', 'forecast',
   'gossip-distance', 'host-failover', 'huge-pages', 'incidents/demo', 'lambda', 'layouts',
   'link-use', 'lost-connections', 'machines-kvm', 'machines-upgrade-manual', 'migration-series',
-  'models', 'move-eta', 'resume', 'rust-ignored', 'scale', 'serverless-control', 'throttle',
+  'models', 'models/ledger', 'models/recovery', 'models/sites', 'move-eta', 'resume',
+  'rust-ignored', 'scale', 'serverless-control', 'throttle',
 ];
 /** It runs unit tests against its mutants. */
 const testOfTests = 'test/long/code-mutants.test.ts';

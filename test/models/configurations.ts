@@ -2,9 +2,8 @@
  * The models are right within their bounds, and each seeded mistake in them is found, by the very
  * invariant that it is there for: `npm run models`.
  */
-import { readdirSync } from 'node:fs';
-import { describe, expect, test } from 'vitest';
-import { modelsFolder, tlc } from './tlc.ts';
+import { expect, test } from 'vitest';
+import { tlc } from './tlc.ts';
 
 /** Sound configurations, with at least so many states: bounds that shrink prove less. */
 const sound = [
@@ -178,20 +177,23 @@ const mistaken = [
   { module: 'VmRestore', config: 'restore_m_switchover', finds: 'OneRunning' },
 ] as const;
 
-describe('models', () => {
-  test('are all in one of these lists', () => {
-    const known = [...sound, ...mistaken].map(({ config }) => `${config}.cfg`);
-    expect(readdirSync(modelsFolder).filter((name) => name.endsWith('.cfg')).toSorted())
-      .toEqual([...known, 'trace.cfg'].toSorted());
-  });
-  test.each(sound)('$config has no wrong state', async ({ module, config, statesMin }) => {
-    const { violated, passed, distinctStates } = await tlc({ module, config });
-    console.info(`${config}: ${distinctStates} states`);
+export const configurations = [...sound, ...mistaken].map(({ config }) => config);
+
+/** Each has a test file, so that a release can stop between them. */
+const families = ['VmLedger', 'VmSites', 'VmRecovery'] as const;
+type Family = typeof families[number] | 'others';
+
+export function checkModels(family: Family): void {
+  const isOfFamily = ({ module }: { readonly module: string }): boolean =>
+    (families.find((name) => module.startsWith(name)) ?? 'others') === family;
+  test.each(sound.filter(isOfFamily))('$config has no wrong state', async (one) => {
+    const { violated, passed, distinctStates } = await tlc(one);
+    console.info(`${one.config}: ${distinctStates} states`);
     expect({ violated, passed }).toEqual({ violated: null, passed: true });
-    expect(distinctStates).toBeGreaterThan(statesMin);
+    expect(distinctStates).toBeGreaterThan(one.statesMin);
   });
-  test.each(mistaken)('$config is found by $finds', async ({ module, config, finds }) => {
-    const { violated, passed } = await tlc({ module, config });
-    expect({ violated, passed }).toEqual({ violated: finds, passed: false });
+  test.each(mistaken.filter(isOfFamily))('$config is found by $finds', async (one) => {
+    const { violated, passed } = await tlc(one);
+    expect({ violated, passed }).toEqual({ violated: one.finds, passed: false });
   });
-});
+}

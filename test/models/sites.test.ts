@@ -1,0 +1,3 @@
+import { checkModels } from './configurations.ts';
+
+checkModels('VmSites');
