@@ -354,6 +354,28 @@ test('the cloud-init data of an encrypted VM comes from the backup', async () =>
   }
 });
 
+describe('a VM of which no host reports', () => {
+  async function heldWith(fields: object, standing: ReturnType<HeldCase['standingOf']>): Promise<HeldCase> {
+    const stage = await restoreStage();
+    await stage.up(h1);
+    const entry = { ...await stage.create(db, h1), ...fields };
+    return { vm: db, stored: { entry, position: { timeline: 0, index: 1 } }, reports: [],
+      forgottenHosts: [], hosts: () => [], standingOf: () => standing, nowMs: 0 };
+  }
+
+  test('is fenced without a wait if other sites may have taken it over', async () => {
+    expect(reconcile(await heldWith({ site: { vm: 'a/db', epoch: 1 } }, 'awaited')))
+      .toMatchObject({ kind: 'release', release: 'fenced' });
+  });
+
+  test('stays held if it was moving into a cloud, until an operator keeps its source', async () => {
+    const held = await heldWith({ cloudMove: { from: h1, to: 'aws:us-east-1' } }, 'gone');
+    expect(reconcile(held)).toEqual({ kind: 'conflict', reason: 'no host knows how its move from h1 to aws:us-east-1 ended' });
+    expect(keep(held, h2)).toMatchObject({ kind: 'conflict' });
+    expect(keep(held, h1)).toMatchObject({ kind: 'release', release: 'unconfirmed' });
+  });
+});
+
 test('a report of more than one frame is taken whole', async () => {
   const stage = await restoreStage();
   await stage.up(h1);

@@ -589,6 +589,8 @@ export const rules: Readonly<Record<string, (decide: Decide) => void>> = {
       bench.yes({ kind: 'desire', vm, epoch, desired: 'running' }, control);
       bench.yes(start(epoch, 1, null), a);
       bench.no(prepare({ epoch, far, target: hostName('far'), postCopyAllowed: true }), control);
+      // No lease would stop a copy in a cloud when another site takes the VM over.
+      bench.no({ kind: 'cloud-open', vm, epoch, migration: m, run: 'r1', to: 'aws:us-east-1', repository: 'hub' }, control);
       bench.yes(leaving(), control);
       return bench;
     };
@@ -646,6 +648,7 @@ export const rules: Readonly<Record<string, (decide: Decide) => void>> = {
     const whole = { ...attest('ready', hostB, { epoch: firstEpochOf(4), ioSequence: [] }, next), arrival } as LedgerEvent;
     bench.yes(whole, b);
     bench.repeat(whole, b);
+    bench.no(prepare({ epoch: 0, siteEpoch: 4, migration: moveId('r3') }), b, 'migration/open');
     bench.no({ ...abort, epoch: 0, migration: next }, b, 'ownership/role');
     bench.no({ ...given, site: { ...given.site, vm: siteVm('c' as SiteName, vm) } }, ledgerItself);
     const epoch = firstEpochOf(5);
