@@ -80,4 +80,6 @@ export const patches = {
   takesSourceRead: 'takes-source-read',
   /** An incident's recovery asks before its seal whether somebody has forbidden it. */
   readsVeto: 'reads-veto',
+  /** An evacuation counts a reboot on the source as a failed attempt; it counted as moved. */
+  countsSourceReboots: 'counts-source-reboots',
 } as const;

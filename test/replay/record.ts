@@ -410,6 +410,14 @@ const scenes: Readonly<Record<string, Scene>> = {
       await commandEvacuation(env.client, source, { kind: 'cancel', by: 'a test' });
     });
   },
+  'evacuation-source-reboot': async (centre) => {
+    await vmsOn(centre, 1);
+    centre.faults.set('checkTarget', () => {
+      centre.faults.delete('checkTarget');
+      throw new CodedError('vm/memory-lost', 'it was rebooted');
+    });
+    return evacuate({});
+  },
   // Recorded while it waits for its second sweep.
   'sweep-scheduled': async () => {
     await createSchedules(env.client);

@@ -109,6 +109,14 @@ describe.skipIf(bench.env === null)('evacuateHost', () => {
     expect(begunOrder()).toEqual([three, one, zero, two]);
   });
 
+  it('gives up on a VM that is rebooted on its source in every attempt', async () => {
+    const [vm] = await vms(1);
+    centre.faults.set('checkTarget', () => { throw new CodedError('vm/memory-lost', 'rebooted'); });
+    expect(await evacuate()).toMatchObject({
+      kind: 'partial', movedCount: 0, skipped: [{ vm, failure: { code: 'vm/memory-lost' } }] });
+    expect(centre.calls.filter((call) => call.endsWith('checkTarget'))).toHaveLength(5);
+  });
+
   it('waits for its window', async () => {
     const all = await vms(1);
     const nowMs = await env.currentTimeMs();

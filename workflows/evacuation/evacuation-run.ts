@@ -196,7 +196,8 @@ export class EvacuationRun {
 
   /** Records the end of an attempt. */
   ended(vm: VmName, outcome: MigrationOutcome | FailureReport): void {
-    this.#set(vm, (row) => rowAfterMigration(row, outcome, Date.now()));
+    this.#set(vm, (row) => rowAfterMigration(
+      row, outcome, Date.now(), () => patched(patches.countsSourceReboots)));
     void this.#share();
   }
 

@@ -64,7 +64,14 @@ describe('a survey', () => {
     const outcome = { kind: 'failed', source: h1, runsOn: h1, compensationFailures: [], ...fields };
     const row = rowAfterMigration(rowOf('a'), outcome as unknown as MigrationOutcome, 1);
     expect(rowsAfterInventory([row], estimateOf(vmOf('a'))))
-      .toMatchObject([{ state: 'waiting', warnings: [{ code: 'vm/memory-lost' }] }]);
+      .toMatchObject([{ state: 'waiting', failedCount: 1, warnings: [{ code: 'vm/memory-lost' }] }]);
+  });
+
+  it.each([h2, null])('counts a VM that lost its memory after it left as moved: runs on %s', (runsOn) => {
+    const failure = failureReport('vm/memory-lost', 'x');
+    const outcome = { kind: 'failed', source: h1, runsOn, failure, compensationFailures: [] };
+    expect(rowAfterMigration(rowOf('a'), outcome as unknown as MigrationOutcome, 1))
+      .toMatchObject({ state: 'moved', warnings: [failure] });
   });
 
   it('queues a stopped VM, also one whose guest shut down during its live migration', () => {

@@ -163,7 +163,7 @@ function afterFailure(row: EvacuationRow, failure: FailureReport, nowMs: number)
   };
 }
 
-/** Problems that the row's state does not show. A VM that lost its memory has still left. */
+/** Problems that the row's state does not show. A VM that lost its memory may still have left. */
 function warningsOf(outcome: MigrationOutcome): readonly FailureReport[] {
   if (outcome.kind === 'damaged') return [];
   if (outcome.kind === 'completed') return outcome.warnings;
@@ -173,9 +173,13 @@ function warningsOf(outcome: MigrationOutcome): readonly FailureReport[] {
   return [...losses, ...outcome.compensationFailures];
 }
 
-/** The row after a migration. A VM whose migration a user cancelled is not retried. */
+/**
+ * The row after a migration. A VM whose migration a user cancelled is not retried.
+ * `countsReboot` is asked only about a VM that lost its memory and is still on its source.
+ */
 export function rowAfterMigration(
   before: EvacuationRow, outcome: MigrationOutcome | FailureReport, nowMs: number,
+  countsReboot: () => boolean = () => true,
 ): EvacuationRow {
   if (!('kind' in outcome)) return afterFailure(before, outcome, nowMs);
   const warnings = [...before.warnings ?? [], ...warningsOf(outcome)];
@@ -185,6 +189,9 @@ export function rowAfterMigration(
     return { ...row, state: 'moved', target, endedAtMs: nowMs, failure: null };
   }
   if (outcome.kind === 'failed' && outcome.failure.code === 'vm/memory-lost') {
+    if (outcome.runsOn === outcome.source && countsReboot()) {
+      return afterFailure(row, outcome.failure, nowMs);
+    }
     // Its host died under it there: it has left this one all the same.
     return { ...row, state: 'moved', endedAtMs: nowMs, failure: outcome.failure };
   }
