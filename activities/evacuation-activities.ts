@@ -18,19 +18,25 @@ export interface EvacuationDependencies {
   readonly commandMigration: (migration: MigrationId, command: SessionCommand) => Promise<void>;
   /** Gossip views of some of these hosts. Optional data, so it never fails. */
   readonly hearHosts: (hosts: readonly HostView[]) => Promise<readonly GossipView[]>;
+  readonly isWorkflowRunning: (workflowId: string) => Promise<boolean>;
 }
 
 const isOwnedBy = (host: HostName) =>
   (entry: VmEntry): entry is VmEntry & { readonly owner: HostName } =>
     entry.owner === host && entry.phase !== 'absent';
-const surveyed = (entry: VmEntry & { readonly owner: HostName }): InventoryVm => ({
-  ...hintedVm(entry, Date.now()), desired: entry.desired,
-  migration: entry.phase === 'owned' ? null : entry.migration,
-});
 
 export function evacuationSteps(
-  { ledger, commandMigration, hearHosts }: EvacuationDependencies,
+  { ledger, commandMigration, hearHosts, isWorkflowRunning }: EvacuationDependencies,
 ): EvacuationActivities {
+  const openMigration = async (entry: VmEntry): Promise<MigrationId | null> => {
+    if (entry.phase !== 'owned') return entry.migration;
+    // Nothing would end the wait for an abandoned cloud move, but a new migration undoes it.
+    const move = entry.cloudMove?.migration;
+    return move !== undefined && await isWorkflowRunning(move) ? move : null;
+  };
+  const surveyed = async (entry: VmEntry): Promise<InventoryVm> => ({
+    ...hintedVm(entry, Date.now()), desired: entry.desired, migration: await openMigration(entry),
+  });
   return {
     cordonHost: async ({ host }) => {
       const [verdict] = await ledger.propose([{ kind: 'cordon-host', host, cordoned: true }]);
@@ -42,9 +48,9 @@ export function evacuationSteps(
       if (!hosts.some(({ facts }) => facts.name === host)) {
         throw new CodedError('host/unknown', host);
       }
+      const vms = await Promise.all(entries.filter(isOwnedBy(host)).map(surveyed));
       return {
-        vms: entries.filter(isOwnedBy(host)).map(surveyed).map((vm) =>
-          (mayBeOffline && vm.desired === 'stopped' ? asOffline(vm) : vm)),
+        vms: vms.map((vm) => (mayBeOffline && vm.desired === 'stopped' ? asOffline(vm) : vm)),
         hosts: placementHosts(hosts, entries, await hearHosts(hosts)),
       };
     },

@@ -80,6 +80,10 @@ export const patches = {
   takesSourceRead: 'takes-source-read',
   /** An incident's recovery asks before its seal whether somebody has forbidden it. */
   readsVeto: 'reads-veto',
-  /** An evacuation counts a reboot on the source as a failed attempt; it counted as moved. */
-  countsSourceReboots: 'counts-source-reboots',
+  /** An evacuation counts it as a failed attempt if the VM is down, missing or was rebooted. */
+  countsCrashes: 'counts-crashes',
+  /** An evacuation plans the VMs behind a wave for which it found no target. */
+  plansPastSkips: 'plans-past-skips',
+  /** An evacuation sets no timer for a due retry that must wait for another migration. */
+  clearsDueRetries: 'clears-due-retries',
 } as const;

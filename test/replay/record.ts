@@ -13,7 +13,7 @@ import { outcomeOf, runWorkflow } from '../../client/temporal/runs.ts';
 import { failbackWorkflow } from '../../client/temporal/sites.ts';
 import { runToEnd } from '../../client/temporal/workflow.ts';
 import { defaultEvacuationPolicy, type EvacuationPolicy } from '../../contracts/evacuation.ts';
-import { CodedError, FinalError } from '../../contracts/failures.ts';
+import { CodedError, FinalError, type FailureCode } from '../../contracts/failures.ts';
 import { defaultHostFailoverPolicy } from '../../contracts/host-failover.ts';
 import type { HostFailoverPolicy } from '../../contracts/host-failover.ts';
 import {
@@ -75,6 +75,14 @@ async function evacuate(
   await handle.result();
   return handle.workflowId;
 }
+const evacuationAfter = (code: FailureCode): Scene => async (centre) => {
+  await vmsOn(centre, 1);
+  centre.faults.set('checkTarget', () => {
+    centre.faults.delete('checkTarget');
+    throw new CodedError(code, 'in the first attempt');
+  });
+  return evacuate({});
+};
 
 /** VMs on shared volumes; their host is gone. */
 async function abandoned(
@@ -410,13 +418,11 @@ const scenes: Readonly<Record<string, Scene>> = {
       await commandEvacuation(env.client, source, { kind: 'cancel', by: 'a test' });
     });
   },
-  'evacuation-source-reboot': async (centre) => {
-    await vmsOn(centre, 1);
-    centre.faults.set('checkTarget', () => {
-      centre.faults.delete('checkTarget');
-      throw new CodedError('vm/memory-lost', 'it was rebooted');
-    });
-    return evacuate({});
+  'evacuation-source-reboot': evacuationAfter('vm/memory-lost'),
+  'evacuation-vm-down': evacuationAfter('vm/not-running'),
+  'evacuation-no-target': async (centre) => {
+    await vmsOn(centre, 5);
+    return evacuate({ concurrency: 1, targets: [hostName('absent')] });
   },
   // Recorded while it waits for its second sweep.
   'sweep-scheduled': async () => {

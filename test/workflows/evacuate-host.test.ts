@@ -109,12 +109,19 @@ describe.skipIf(bench.env === null)('evacuateHost', () => {
     expect(begunOrder()).toEqual([three, one, zero, two]);
   });
 
-  it('gives up on a VM that is rebooted on its source in every attempt', async () => {
+  it.each(['vm/memory-lost', 'vm/not-running', 'vm/unknown'] as const)('gives up after five attempts: %s', async (code) => {
     const [vm] = await vms(1);
-    centre.faults.set('checkTarget', () => { throw new CodedError('vm/memory-lost', 'rebooted'); });
+    centre.faults.set('checkTarget', () => { throw new CodedError(code, 'it keeps crashing'); });
     expect(await evacuate()).toMatchObject({
-      kind: 'partial', movedCount: 0, skipped: [{ vm, failure: { code: 'vm/memory-lost' } }] });
+      kind: 'partial', movedCount: 0, skipped: [{ vm, failure: { code } }] });
     expect(centre.calls.filter((call) => call.endsWith('checkTarget'))).toHaveLength(5);
+  });
+
+  it('ends when more VMs than one wave holds have no target', async () => {
+    await vms(5);
+    const { kind, skipped } = await evacuate({ concurrency: 1, targets: [hostName('absent')] });
+    expect(kind).toBe('partial');
+    expect(skipped.map(({ failure }) => failure.code)).toEqual(Array(5).fill('evacuation/no-target'));
   });
 
   it('waits for its window', async () => {

@@ -118,9 +118,9 @@ export class EvacuationRun {
   /** Updates the rows from an inventory and plans the next wave. */
   take(survey: HostInventory): void {
     const { status } = this;
-    status.rows = rowsAfterInventory(status.rows, survey);
+    status.rows = rowsAfterInventory(status.rows, survey, patched);
     const { moves, rows } = planWave({
-      rows: status.rows, survey, policy: status.policy, nowMs: Date.now() });
+      rows: status.rows, survey, policy: status.policy, nowMs: Date.now() }, patched);
     status.rows = rows;
     this.#queue = [...moves];
     void this.#share();
@@ -196,8 +196,7 @@ export class EvacuationRun {
 
   /** Records the end of an attempt. */
   ended(vm: VmName, outcome: MigrationOutcome | FailureReport): void {
-    this.#set(vm, (row) => rowAfterMigration(
-      row, outcome, Date.now(), () => patched(patches.countsSourceReboots)));
+    this.#set(vm, (row) => rowAfterMigration(row, outcome, Date.now(), patched));
     void this.#share();
   }
 

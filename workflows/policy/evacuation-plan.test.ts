@@ -70,8 +70,8 @@ describe('a survey', () => {
   it.each([h2, null])('counts a VM that lost its memory after it left as moved: runs on %s', (runsOn) => {
     const failure = failureReport('vm/memory-lost', 'x');
     const outcome = { kind: 'failed', source: h1, runsOn, failure, compensationFailures: [] };
-    expect(rowAfterMigration(rowOf('a'), outcome as unknown as MigrationOutcome, 1))
-      .toMatchObject({ state: 'moved', warnings: [failure] });
+    expect(rowAfterMigration(rowOf('a', { target: h1 }), outcome as unknown as MigrationOutcome, 1))
+      .toMatchObject({ state: 'moved', target: runsOn ?? h1, warnings: [failure] });
   });
 
   it('queues a stopped VM, also one whose guest shut down during its live migration', () => {
@@ -81,6 +81,15 @@ describe('a survey', () => {
       estimateOf(vmOf('quit', offline), vmOf('off', offline)));
     expect(states(rows)).toEqual({ quit: 'waiting', off: 'waiting' });
   });
+});
+
+describe('a VM that was down in every attempt', () => {
+  it.each([[5, false, 'skipped'], [5, true, 'waiting'], [6, true, 'skipped']] as const)(
+    'after %i failures, stopped: %s, is %s', (failedCount, isStopped, state) => {
+      const row = rowOf('a', { state: 'skipped', failedCount, failure: failureReport('vm/not-running', 'x') });
+      const vm = vmOf('a', isStopped ? { desired: 'stopped', offline: true } : {});
+      expect(rowsAfterInventory([row], estimateOf(vm))).toMatchObject([{ state }]);
+    });
 });
 
 describe('a wave', () => {
@@ -106,6 +115,24 @@ describe('a wave', () => {
     expect(rows[1]?.failure).toMatchObject({
       code: 'evacuation/no-target', detail: 'h2: preflight/segment (it does not carry dmz)' });
     expect(rows[3]?.failure?.detail).toBe('h2: preflight/cpu (no avx2)');
+  });
+
+  it('reaches a VM behind several waves of VMs that no host takes', () => {
+    const names = Array.from({ length: 2_000 }, (_, at) => `dmz-${at}`);
+    const survey = estimateOf(...names.map((vm) => vmOf(vm, { segments: ['dmz'] })), vmOf('last'));
+    const { moves, rows } = planWave({
+      survey, policy: { ...policy, concurrency: 1 }, nowMs: 0, rows: rowsAfterInventory([], survey) });
+    expect(moves).toMatchObject([{ vm: 'last' }]);
+    expect(rows.filter(({ state }) => state === 'skipped')).toHaveLength(names.length);
+  });
+
+  it('keeps no past retry time for a VM that bursts after the running migration', () => {
+    const burst = {} as NonNullable<InventoryVm['burst']>;
+    const survey = estimateOf(vmOf('a', { segments: ['dmz'], burst }), vmOf('b'), vmOf('c'));
+    expect(planWave({ survey, policy, nowMs: 2_000, rows: [
+      rowOf('a', { retryAtMs: 1_000 }), rowOf('b', { state: 'moving', target: h2 }),
+      rowOf('c', { retryAtMs: 3_000 })],
+    })).toMatchObject({ moves: [], rows: [{ state: 'waiting', retryAtMs: null }, {}, { retryAtMs: 3_000 }] });
   });
 
   it('keeps the room of moves that the ledger does not know yet', () => {

@@ -15,6 +15,11 @@ import type {
 import { anyHost } from '../../contracts/placement/advice.ts';
 import { hostWith } from '../../placement/fleet.ts';
 import { placeVms } from '../../placement/place.ts';
+import { patches } from '../patches.ts';
+
+/** Temporal's `patched`. It is asked only where the answer matters, since it marks the history. */
+type Patched = (patch: string) => boolean;
+const withAllPatches: Patched = () => true;
 
 /** Attempts after a transient failure; retries wait 5 s, 10 s, 20 s and 40 s. */
 const triesMax = 5;
@@ -24,12 +29,11 @@ const waveFactor = 4;
 
 /** Failures of the VM or the request, which neither another host nor a retry would fix. */
 const ofTheVm: readonly FailureCode[] = [
-  'vm/not-running', 'vm/stopped-itself', 'preflight/layout', 'preflight/local-disk',
-  'preflight/address-taken', 'migration/not-converging', 'migration/deadline', 'migration/digest',
-  'input/invalid',
+  'vm/stopped-itself', 'preflight/layout', 'preflight/local-disk', 'preflight/address-taken',
+  'migration/not-converging', 'migration/deadline', 'migration/digest', 'input/invalid',
 ];
 /** Failures caused by another request; the next inventory shows the result. */
-const ofOthers: readonly FailureCode[] = ['migration/open', 'migration/same-host', 'vm/unknown'];
+const ofOthers: readonly FailureCode[] = ['migration/open', 'migration/same-host'];
 /** Skips that the next survey may lift. */
 const reconsidered: readonly FailureCode[] = ['evacuation/no-target', 'vm/not-running'];
 
@@ -42,7 +46,7 @@ const fresh = ({ vm, memoryBytes, diskBytes }: InventoryVm): EvacuationRow => ({
   failedCount: 0, startedAtMs: null, endedAtMs: null, retryAtMs: null, failure: null, refusals: [],
 });
 
-function seen(row: EvacuationRow, vm: InventoryVm): EvacuationRow {
+function seen(row: EvacuationRow, vm: InventoryVm, patched: Patched): EvacuationRow {
   if (row.state === 'moving') return row;
   if (vm.migration !== null) return { ...row, state: 'busy' };
   // Inventories from earlier control workers do not mark stopped VMs.
@@ -55,27 +59,31 @@ function seen(row: EvacuationRow, vm: InventoryVm): EvacuationRow {
     const { attempts, warnings } = row;
     return { ...fresh(vm), attempts, ...(warnings && { warnings }) };
   }
-  const stays = row.state === 'skipped' && row.failure !== null
-    && !reconsidered.includes(row.failure.code)
-    && !(vm.offline === true && row.failure.code === 'vm/stopped-itself');
-  return stays ? row : { ...row, state: 'waiting' };
+  if (row.state !== 'skipped' || row.failure === null) return { ...row, state: 'waiting' };
+  const { code } = row.failure;
+  // A VM that was stopped after its last attempt gets one more, offline.
+  const tries = vm.offline === true ? triesMax + 1 : triesMax;
+  const isLifted = reconsidered.includes(code)
+    ? row.failedCount < tries || !patched(patches.countsCrashes)
+    : vm.offline === true && code === 'vm/stopped-itself';
+  return isLifted ? { ...row, state: 'waiting' } : row;
 }
 
 /** Rows after an inventory: new VMs are added, and those that others removed become `left`. */
 export function rowsAfterInventory(
-  rows: readonly EvacuationRow[], survey: HostInventory,
+  rows: readonly EvacuationRow[], survey: HostInventory, patched: Patched = withAllPatches,
 ): EvacuationRow[] {
   const there = new Map(survey.vms.map((vm) => [vm.vm, vm]));
   const known = rows.map((row): EvacuationRow => {
     const vm = there.get(row.vm);
-    if (vm !== undefined) return seen(row, vm);
+    if (vm !== undefined) return seen(row, vm, patched);
     // A VM that is paused on its target after damage has left, but stays in the report.
     const isTold = row.state === 'skipped' && row.failure?.code === 'migration/damaged';
     return row.state === 'moving' || row.state === 'moved' || isTold ? row
       : { ...row, state: 'left' };
   });
   const added = survey.vms.filter(({ vm }) => !rows.some((row) => row.vm === vm))
-    .map((vm) => seen(fresh(vm), vm));
+    .map((vm) => seen(fresh(vm), vm, patched));
   return [...known, ...added];
 }
 
@@ -115,15 +123,36 @@ export interface Wave {
   readonly rows: readonly EvacuationRow[];
 }
 
+interface WaveInput {
+  readonly rows: readonly EvacuationRow[];
+  readonly survey: HostInventory;
+  readonly policy: EvacuationPolicy;
+  readonly nowMs: number;
+}
+
+const isDueAt = (nowMs: number) => ({ state, retryAtMs }: EvacuationRow): boolean =>
+  state === 'waiting' && (retryAtMs ?? 0) <= nowMs;
+
 /** Plans the next migrations from rows that are up to date with the inventory. */
-export function planWave(wish: {
-  readonly rows: readonly EvacuationRow[]; readonly survey: HostInventory;
-  readonly policy: EvacuationPolicy; readonly nowMs: number;
-}): Wave {
-  const { rows, survey, policy, nowMs } = wish;
-  const due = inOrder(rows.filter(({ state, retryAtMs }) =>
-    state === 'waiting' && (retryAtMs ?? 0) <= nowMs), policy)
-    .slice(0, policy.concurrency * waveFactor);
+export function planWave(input: WaveInput, patched: Patched = withAllPatches): Wave {
+  const isDue = isDueAt(input.nowMs);
+  const due = inOrder(input.rows.filter(isDue), input.policy);
+  const waveSize = input.policy.concurrency * waveFactor;
+  let wave = placeRows(due.slice(0, waveSize), input);
+  // Without a migration, nothing would wake the evacuation for the VMs behind this wave.
+  if (wave.moves.length === 0 && due.length > waveSize && patched(patches.plansPastSkips)) {
+    wave = placeRows(due, input);
+  }
+  const { moves, rows } = wave;
+  if (moves.length > 0) return { moves: moves.slice(0, waveSize), rows };
+  // What is still due waits for a running migration; a retry time in the past would end that wait.
+  const isOverdue = (row: EvacuationRow): boolean => isDue(row) && row.retryAtMs !== null;
+  return rows.some(isOverdue) && patched(patches.clearsDueRetries)
+    ? { moves, rows: rows.map((row) => (isOverdue(row) ? { ...row, retryAtMs: null } : row)) }
+    : wave;
+}
+
+function placeRows(due: readonly EvacuationRow[], { rows, survey, policy }: WaveInput): Wave {
   const vms = due.flatMap(({ vm }) => survey.vms.filter((one) => one.vm === vm));
   const { moves, unplaced } = placeVms({
     vms, hosts: hostsLessMoving(rows, survey), targets: policy.targets,
@@ -147,11 +176,17 @@ export function planWave(wish: {
 }
 
 /** The row after a failed attempt. */
-function afterFailure(row: EvacuationRow, failure: FailureReport, nowMs: number): EvacuationRow {
+function afterFailure(
+  row: EvacuationRow, failure: FailureReport, nowMs: number, patched: Patched,
+): EvacuationRow {
   const ended = { ...row, endedAtMs: nowMs, failure };
   const { code, detail } = failure;
-  if (ofOthers.includes(code)) return { ...ended, state: 'busy' };
-  if (ofTheVm.includes(code)) return { ...ended, state: 'skipped' };
+  if (ofOthers.includes(code) || (code === 'vm/unknown' && !patched(patches.countsCrashes))) {
+    return { ...ended, state: 'busy' };
+  }
+  if (ofTheVm.includes(code) || (code === 'vm/not-running' && !patched(patches.countsCrashes))) {
+    return { ...ended, state: 'skipped' };
+  }
   if (isOfTheTarget(code) && row.target !== null) {
     const refusals = [...row.refusals, { host: row.target, code, detail }];
     return { ...ended, state: 'waiting', refusals };
@@ -173,15 +208,12 @@ function warningsOf(outcome: MigrationOutcome): readonly FailureReport[] {
   return [...losses, ...outcome.compensationFailures];
 }
 
-/**
- * The row after a migration. A VM whose migration a user cancelled is not retried.
- * `countsReboot` is asked only about a VM that lost its memory and is still on its source.
- */
+/** The row after a migration. A VM whose migration a user cancelled is not retried. */
 export function rowAfterMigration(
   before: EvacuationRow, outcome: MigrationOutcome | FailureReport, nowMs: number,
-  countsReboot: () => boolean = () => true,
+  patched: Patched = withAllPatches,
 ): EvacuationRow {
-  if (!('kind' in outcome)) return afterFailure(before, outcome, nowMs);
+  if (!('kind' in outcome)) return afterFailure(before, outcome, nowMs, patched);
   const warnings = [...before.warnings ?? [], ...warningsOf(outcome)];
   const row = warnings.length === 0 ? before : { ...before, warnings };
   if (outcome.kind === 'completed') {
@@ -189,18 +221,19 @@ export function rowAfterMigration(
     return { ...row, state: 'moved', target, endedAtMs: nowMs, failure: null };
   }
   if (outcome.kind === 'failed' && outcome.failure.code === 'vm/memory-lost') {
-    if (outcome.runsOn === outcome.source && countsReboot()) {
-      return afterFailure(row, outcome.failure, nowMs);
+    if (outcome.runsOn === outcome.source && patched(patches.countsCrashes)) {
+      return afterFailure(row, outcome.failure, nowMs, patched);
     }
     // Its host died under it there: it has left this one all the same.
-    return { ...row, state: 'moved', endedAtMs: nowMs, failure: outcome.failure };
+    const target = outcome.runsOn ?? row.target;
+    return { ...row, state: 'moved', target, endedAtMs: nowMs, failure: outcome.failure };
   }
   if (outcome.kind === 'damaged') {
     const { detail } = outcome.exactness;
     const failure = failureReport('migration/damaged', detail);
     return { ...row, state: 'skipped', endedAtMs: nowMs, failure };
   }
-  return outcome.kind === 'failed' ? afterFailure(row, outcome.failure, nowMs) : {
+  return outcome.kind === 'failed' ? afterFailure(row, outcome.failure, nowMs, patched) : {
     ...row, state: 'skipped', endedAtMs: nowMs,
     failure: failureReport('migration/cancelled', `by ${outcome.by}`),
   };
