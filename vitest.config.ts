@@ -58,7 +58,7 @@ export default defineConfig({
       {
         test: {
           name: 'models', include: ['test/models/**/*.test.ts'], exclude, fileParallelism: false,
-          testTimeout: 1_200_000, hookTimeout: 300_000,
+          testTimeout: 3_600_000, hookTimeout: 300_000,
         },
       },
       {

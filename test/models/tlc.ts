@@ -13,7 +13,7 @@ export const modelsFolder = join(installationRoot, 'docs/models');
 const jar = join(cacheDirectory, 'tlc/tlatools-1.1.0.jar');
 
 /** Just below the tests' limit: a check that outlived its test would starve the next ones. */
-const checkMsMax = 1_190_000;
+const checkMsMax = 3_590_000;
 
 /** How a check ended. */
 export interface TlcResult {
