@@ -55,7 +55,6 @@ describeWith('an assistant', existsSync(python) ? [] : ['Python\'s mcp, which `n
     const cluster = stack.adopt(await servedCluster(folder, centre), (own) => own.stopLedger());
     stack.adopt(await allWorkers({ env, centre }), (workers) => workers.stop());
     stack.defer(() => centre.close());
-    stack.defer(centre.beHeard());
     flag = cluster.operatorConfig({ address: env.address, namespace: 'default', tls: null });
     [one, two] = [await start('one'), await start('two')];
     const operator = JSON.parse(readFileSync(flag, 'utf8'));

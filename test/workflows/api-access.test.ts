@@ -31,7 +31,6 @@ describe.skipIf(bench.env === null)('two projects', () => {
   let cluster: ServedCluster;
   let workers: Running;
   let server: ApiServer;
-  let stopHeartbeats: () => void;
   let admin: Send, shop: Send, colleague: Send, bank: Send;
 
   const ended = async (send: Send, accepted: Answer) => (await follow(send, accepted)).at(-1);
@@ -59,7 +58,6 @@ describe.skipIf(bench.env === null)('two projects', () => {
 
   beforeAll(async () => {
     centre = await FakeDatacentre.open();
-    stopHeartbeats = centre.beHeard();
     cluster = await servedCluster(folder, centre);
     workers = await allWorkers({ env, centre });
     const flag = cluster.operatorConfig({ address: env.address, namespace: 'default', tls: null });
@@ -80,7 +78,6 @@ describe.skipIf(bench.env === null)('two projects', () => {
   });
   afterEach(() => { centre.copyMs = 50; });
   afterAll(async () => {
-    stopHeartbeats();
     await server.close();
     await server.services.backend.close();
     await centre.close();

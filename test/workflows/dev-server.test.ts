@@ -385,7 +385,6 @@ describe.skipIf(bench.env === null)('on a development server', () => {
       kind: 'failed', failure: { code: 'preflight/local-disk' },
     });
     Object.assign(centre, { disks: 1, shared: true });
-    const endOfSigns = centre.beHeard();
     const lost = await centre.runningVm(`${vm}-lost`, hostA);
     // No lease binds it: only somebody's word that its host is off gives it away.
     expect((await fail(lost, null)).outcome).toMatchObject({
@@ -407,12 +406,10 @@ describe.skipIf(bench.env === null)('on a development server', () => {
     expect(later).not.toHaveProperty('parts');
     expect(centre.whereRuns(lost)).toEqual([hostC]);
     expect(await centre.entry(lost)).toMatchObject({ owner: hostC, epoch: 2, lastStarted: 2 });
-    endOfSigns();
   });
 
   it('fills in a short spec on the host that has its image, and keeps the VM when a repeat fails', async () => {
     vm = centre.spec(`${vm}-short`).name as VmName;
-    const endOfSigns = centre.beHeard();
     const create = async (request: string, image = '/images/a.vmdk') => (await runLifecycle(env.client, {
       step: 'create',
       input: { version: 1, spec: { name: vm, memory: '1G', image }, request: requestId(request), start: true },
@@ -429,7 +426,6 @@ describe.skipIf(bench.env === null)('on a development server', () => {
     expect(await create('c4')).toMatchObject({ failure: { code: 'vm/start-failed' } });
     expect((await centre.entry(vm))?.spec).toEqual(spec);
     expect(centre.whereRuns(vm)).toEqual([hostC]);
-    endOfSigns();
   });
 
   it('leaves nothing of a creation that failed', async () => {

@@ -1,5 +1,5 @@
 /** `evacuateHost` on a development server: commands, a replaced worker, what is shown. */
-import { afterAll, afterEach, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
+import { afterAll, afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { CodedError } from '../../contracts/failures.ts';
 import { defaultEvacuationPolicy } from '../../contracts/evacuation.ts';
 import type { EvacuationPolicy } from '../../contracts/evacuation.ts';
@@ -103,7 +103,6 @@ describe.skipIf(bench.env === null)('evacuateHost on a development server', () =
   });
 
   it('repeats the outcome of a completed request, also after a later one, and moves nothing', async () => {
-    onTestFinished(centre.beHeard());
     await vms(1);
     const outcome = await (await start({})).handle.result();
     expect((await start({})).recorded).toEqual(outcome);

@@ -21,7 +21,6 @@ describe.skipIf(bench.env === null)('failoverHost', () => {
   const env = bench.env!;
   let centre: FakeDatacentre;
   let workers: Running;
-  let endOfSigns = (): void => {};
   let round = 0;
   let [hostA, hostB, hostC] = [hostName('a'), hostName('b'), hostName('c')];
   /** VMs in the order in which hosts were asked to start them. */
@@ -35,11 +34,9 @@ describe.skipIf(bench.env === null)('failoverHost', () => {
     Object.assign(centre, { disks: 1, shared: true, failover: 'automatic' });
     begun = [];
     centre.faults.set('startVm', ({ vm }) => { begun.push(vm); });
-    endOfSigns = centre.beHeard();
     workers = await allWorkers({ env, centre });
   });
   afterEach(async () => {
-    endOfSigns();
     await workers.stop();
     await centre.close();
   });

@@ -24,7 +24,6 @@ describe.skipIf(bench.env === null)('failoverSite', () => {
   /** Site b. */
   let centre: FakeDatacentre;
   let workers: Running;
-  let endOfSigns = (): void => {};
   let round = 0;
   let group: FakeSites;
 
@@ -35,13 +34,11 @@ describe.skipIf(bench.env === null)('failoverSite', () => {
     centre = await FakeDatacentre.open(hosts);
     Object.assign(centre, { disks: 1, shared: true, failover: 'automatic' });
     group = new FakeSites(centre);
-    endOfSigns = centre.beHeard();
     // This ledger has just started: no host may have a lease that it does not remember.
     await centre.lose(hosts[2]!);
     workers = await allWorkers({ env, centre });
   });
   afterEach(async () => {
-    endOfSigns();
     await workers.stop();
     await centre.close();
   });

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { pino } from 'pino';
-import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { hostName, requestId } from '../../contracts/identity.ts';
 import { defaultPolicy } from '../../contracts/migration.ts';
 import { createAuthority, issueCertificate } from '../../lib/pki/certificates.ts';
@@ -110,7 +110,6 @@ describe.skipIf(bench.env === null)('the control worker as a function', () => {
   it('starts the failover of a VM whose host is gone', async () => {
     Object.assign(centre, { disks: 1, shared: true, failover: 'automatic' });
     const vm = await centre.runningVm('protected', hostName('host-a'));
-    onTestFinished(centre.beHeard());
     await centre.lose(hostName('host-a'));
     for (let count = 0; count < 3 && centre.whereRuns(vm).length === 0; count += 1) {
       await invoke(10_000 << count);

@@ -39,7 +39,6 @@ describe.skipIf(bench.env === null)('a host without the VM\'s network or reposit
   let folders: Record<string, string>;
   let centre: FakeDatacentre;
   let workers: Running;
-  let stopHeartbeats: () => void;
 
   beforeAll(async () => {
     centre = await FakeDatacentre.open([h1, h2, h3]);
@@ -65,12 +64,10 @@ describe.skipIf(bench.env === null)('a host without the VM\'s network or reposit
     };
     await centre.ledger.as({ role: 'operator', name: 'test' })
       .propose([{ kind: 'add-repository', repository: repositoryIn('shared') }]);
-    stopHeartbeats = centre.beHeard();
     workers = await allWorkers({ env, centre });
   });
   beforeEach(() => void ([links, folders] = [{}, {}]));
   afterAll(async () => {
-    stopHeartbeats();
     await workers.stop();
     await centre.close();
     await env.teardown();

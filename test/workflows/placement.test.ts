@@ -18,14 +18,11 @@ describe.skipIf(bench.env === null)('placement', () => {
   const env = bench.env!;
   let centre: FakeDatacentre;
   let workers: Running;
-  let stopHeartbeats: () => void;
   beforeAll(async () => {
     centre = await FakeDatacentre.open(['h1', 'h2', 'h3', 'h4']);
-    stopHeartbeats = centre.beHeard();
     workers = await allWorkers({ env, centre });
   });
   afterAll(async () => {
-    stopHeartbeats();
     await workers.stop();
     await centre.close();
     await env.teardown();

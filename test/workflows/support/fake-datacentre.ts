@@ -107,6 +107,8 @@ export class FakeDatacentre {
   readonly #gone = new Set<HostName>();
   /** How far the ledger's clock is ahead of ours. */
   readonly #clock: { aheadMs: number };
+  /** Without them, a test that is slow finds every host silent. */
+  readonly #heartbeats = setInterval(() => void this.#say(), 500).unref();
 
   private constructor(
     ledger: LocalLedger, keys: ReadonlyMap<HostName, KeyObject>, clock: { aheadMs: number },
@@ -142,13 +144,6 @@ export class FakeDatacentre {
       if (verdict?.accepted !== true) throw new Error(JSON.stringify(verdict));
     }
     return new FakeDatacentre(ledger, keys, clock);
-  }
-
-  /** Lets the ledger hear every host that is there, as runners do; answers how to end that. */
-  beHeard(): () => void {
-    void this.#say();
-    const timer = setInterval(() => void this.#say(), 500).unref();
-    return () => clearInterval(timer);
   }
 
   async #say(): Promise<void> {
@@ -246,6 +241,7 @@ export class FakeDatacentre {
   }
 
   async close(): Promise<void> {
+    clearInterval(this.#heartbeats);
     for (const session of this.sessions.values()) session.cancelledBy ??= 'test end';
     await this.ledger.close();
   }
