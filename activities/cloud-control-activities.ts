@@ -11,7 +11,7 @@ import type { VmRequest } from '../contracts/input/vm-request.ts';
 import { rethrowOutdatedLedger } from '../contracts/outdated-ledger.ts';
 import type { Ledger, VmEntry } from '../contracts/ownership.ts';
 import { mib } from '../contracts/units.ts';
-import { LedgerSteps, refusalError } from './ledger-steps.ts';
+import { hasAbandonedMove, LedgerSteps, refusalError } from './ledger-steps.ts';
 import { randomMac } from './new-vm.ts';
 
 interface Dependencies {
@@ -26,13 +26,11 @@ export function cloudControlSteps(
   { ledger, isWorkflowRunning }: Dependencies,
 ): CloudControlActivities {
   const steps = new LedgerSteps(ledger);
-  const isAbandoned = async ({ cloudMove }: VmEntry): Promise<boolean> =>
-    cloudMove !== undefined && !await isWorkflowRunning(cloudMove.migration);
   return {
     readCloudVm: async ({ vm }) => {
       const entry = await steps.entry(vm);
       const repositories = (await ledger.listRepositories()).map(({ name }) => name);
-      return { entry, repositories, isAbandoned: await isAbandoned(entry) };
+      return { entry, repositories, isAbandoned: await hasAbandonedMove(entry, isWorkflowRunning) };
     },
     recordCloudEvent: async (event) => {
       const verdict = await steps.decideOne(event).catch(rethrowOutdatedLedger('clouds'));
@@ -74,8 +72,8 @@ export function cloudControlSteps(
         if (move === undefined) continue;
         users.set(move.run, move.migration).set(captureRunOf(move.run), move.migration);
       }
-      const abandoned = await Promise.all(entries
-        .map(async (entry) => (await isAbandoned(entry) ? [entry.vm] : [])));
+      const abandoned = await Promise.all(entries.map(async (entry) =>
+        (await hasAbandonedMove(entry, isWorkflowRunning) ? [entry.vm] : [])));
       return {
         users: Object.fromEntries([...users].filter(([run]) => runs.includes(run))),
         abandoned: abandoned.flat(),

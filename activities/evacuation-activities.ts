@@ -11,6 +11,7 @@ import type { HostView, Ledger, VmEntry } from '../contracts/ownership.ts';
 import { hostKey } from '../contracts/vm-index/query.ts';
 import { readFleetAround } from '../placement/fleet-reads.ts';
 import { asOffline, hintedVm, placementHosts } from '../placement/fleet.ts';
+import { hasAbandonedMove } from './ledger-steps.ts';
 
 export interface EvacuationDependencies {
   readonly ledger: Ledger;
@@ -31,8 +32,8 @@ export function evacuationSteps(
   const openMigration = async (entry: VmEntry): Promise<MigrationId | null> => {
     if (entry.phase !== 'owned') return entry.migration;
     // Nothing would end the wait for an abandoned cloud move, but a new migration undoes it.
-    const move = entry.cloudMove?.migration;
-    return move !== undefined && await isWorkflowRunning(move) ? move : null;
+    if (await hasAbandonedMove(entry, isWorkflowRunning)) return null;
+    return entry.cloudMove?.migration ?? null;
   };
   const surveyed = async (entry: VmEntry): Promise<InventoryVm> => ({
     ...hintedVm(entry, Date.now()), desired: entry.desired, migration: await openMigration(entry),

@@ -75,3 +75,8 @@ export class LedgerSteps {
     return verdict.entry ?? this.entry(vm);
   }
 }
+
+/** Whether the ledger holds a cloud move that no workflow will end. */
+export const hasAbandonedMove = async (
+  { cloudMove }: VmEntry, isWorkflowRunning: (workflowId: string) => Promise<boolean>,
+): Promise<boolean> => cloudMove !== undefined && !await isWorkflowRunning(cloudMove.migration);

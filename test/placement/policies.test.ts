@@ -164,7 +164,8 @@ it('lets a VM burst from a drained host only after the others have left', () => 
   const policy = defaultEvacuationPolicy;
   const waveOf = (...vms: PlacementVm[]) => {
     const survey = { hosts: [host('other', 4)], vms: vms.map((one) => ({ ...one, desired: 'running', migration: null }) as const) };
-    return planWave({ rows: rowsAfterInventory([], survey), survey, policy, nowMs: 0 });
+    const rows = rowsAfterInventory([], survey, () => true);
+    return planWave({ rows, survey, policy, nowMs: 0 }, () => true);
   };
   const big = vm('big', 8, { burst: { clouds: ['aws:eu-west-1'] } });
   expect(waveOf(big, vm('small', 4))).toMatchObject({ moves: [{ vm: 'small' }], rows: [{ state: 'waiting' }, {}] });

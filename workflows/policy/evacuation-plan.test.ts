@@ -13,10 +13,16 @@ import type { PlacementHost } from '../../contracts/placement.ts';
 import { gib } from '../../contracts/units.ts';
 import { evacuationPolicyAfter, evacuationRefusal } from './evacuation-command.ts';
 import { evacuationDetails } from './evacuation-details.ts';
-import {
-  bandwidthPart, inOrder, planWave, rowAfterMigration, rowsAfterInventory,
-} from './evacuation-plan.ts';
+import * as plan from './evacuation-plan.ts';
+import { bandwidthPart, inOrder } from './evacuation-plan.ts';
 import { nextOpeningMs } from './migration-window.ts';
+
+const withAllPatches = <Args extends unknown[], Result>(
+  decide: (...args: [...Args, (patch: string) => boolean]) => Result,
+) => (...args: Args): Result => decide(...args, () => true);
+const planWave = withAllPatches(plan.planWave);
+const rowAfterMigration = withAllPatches(plan.rowAfterMigration);
+const rowsAfterInventory = withAllPatches(plan.rowsAfterInventory);
 
 const [h1, h2, h3] = [hostName('h1'), hostName('h2'), hostName('h3')];
 const policy: EvacuationPolicy = defaultEvacuationPolicy;

@@ -19,7 +19,6 @@ import { patches } from '../patches.ts';
 
 /** Temporal's `patched`. It is asked only where the answer matters, since it marks the history. */
 type Patched = (patch: string) => boolean;
-const withAllPatches: Patched = () => true;
 
 /** Attempts after a transient failure; retries wait 5 s, 10 s, 20 s and 40 s. */
 const triesMax = 5;
@@ -71,7 +70,7 @@ function seen(row: EvacuationRow, vm: InventoryVm, patched: Patched): Evacuation
 
 /** Rows after an inventory: new VMs are added, and those that others removed become `left`. */
 export function rowsAfterInventory(
-  rows: readonly EvacuationRow[], survey: HostInventory, patched: Patched = withAllPatches,
+  rows: readonly EvacuationRow[], survey: HostInventory, patched: Patched,
 ): EvacuationRow[] {
   const there = new Map(survey.vms.map((vm) => [vm.vm, vm]));
   const known = rows.map((row): EvacuationRow => {
@@ -134,7 +133,7 @@ const isDueAt = (nowMs: number) => ({ state, retryAtMs }: EvacuationRow): boolea
   state === 'waiting' && (retryAtMs ?? 0) <= nowMs;
 
 /** Plans the next migrations from rows that are up to date with the inventory. */
-export function planWave(input: WaveInput, patched: Patched = withAllPatches): Wave {
+export function planWave(input: WaveInput, patched: Patched): Wave {
   const isDue = isDueAt(input.nowMs);
   const due = inOrder(input.rows.filter(isDue), input.policy);
   const waveSize = input.policy.concurrency * waveFactor;
@@ -210,8 +209,7 @@ function warningsOf(outcome: MigrationOutcome): readonly FailureReport[] {
 
 /** The row after a migration. A VM whose migration a user cancelled is not retried. */
 export function rowAfterMigration(
-  before: EvacuationRow, outcome: MigrationOutcome | FailureReport, nowMs: number,
-  patched: Patched = withAllPatches,
+  before: EvacuationRow, outcome: MigrationOutcome | FailureReport, nowMs: number, patched: Patched,
 ): EvacuationRow {
   if (!('kind' in outcome)) return afterFailure(before, outcome, nowMs, patched);
   const warnings = [...before.warnings ?? [], ...warningsOf(outcome)];
