@@ -86,4 +86,8 @@ export const patches = {
   plansPastSkips: 'plans-past-skips',
   /** An evacuation sets no timer for a due retry that must wait for another migration. */
   clearsDueRetries: 'clears-due-retries',
+  /** Each run of an evacuation surveys the host before it continues as new. */
+  surveysFirst: 'surveys-first',
+  /** An evacuation ends if it is cancelled while it waits to continue as new. */
+  keepsLateCancel: 'keeps-late-cancel',
 } as const;

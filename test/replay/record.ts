@@ -90,7 +90,6 @@ async function abandoned(
 ): Promise<VmName[]> {
   Object.assign(centre, { disks: 1, shared: true, failover: 'automatic' });
   const vms = await vmsOn(centre, count);
-  centre.beHeard();
   await centre.lose(source, silentForMs);
   return vms;
 }
@@ -261,6 +260,18 @@ const scenes: Readonly<Record<string, Scene>> = {
   'evacuation-carried': async (centre) => {
     await vmsOn(centre, 6);
     return evacuate({ historyEventsMax: 60 });
+  },
+  'evacuation-carried-early': async (centre) => {
+    await vmsOn(centre, 1);
+    return evacuate({ historyEventsMax: 1 });
+  },
+  'evacuation-cancelled-before-new-run': async (centre) => {
+    await vmsOn(centre, 1);
+    centre.copyMs = 60_000;
+    return evacuate({ concurrency: 2, historyEventsMax: 1 }, async () => {
+      await whileCopying(centre);
+      await commandEvacuation(env.client, source, { kind: 'cancel', by: 'a test' });
+    });
   },
   'move-damaged': async (centre) => {
     centre.damage = { ...plainReport('exact', 'a test'), kind: 'damaged', damagedPageCount: 1 };

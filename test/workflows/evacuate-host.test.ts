@@ -260,9 +260,23 @@ describe.skipIf(bench.env === null)('evacuateHost', () => {
     expect(centre.prepared.size).toBe(0);
   });
 
-  it('hands a long history over to a new run', async () => {
+  it.each(['the update', 'a request'])('keeps a cancel by %s when a new run is due', async (way) => {
+    const [first] = await vms(1);
+    centre.copyMs = 60_000;
+    const { handle } = await startEvacuation(
+      env.client, input({ concurrency: 2, historyEventsMax: 1 }));
+    await moving(1);
+    centre.copyMs = 0;
+    const late = await centre.runningVm(`late-${round}`, hostA);
+    if (way === 'a request') await handle.cancel();
+    else await commandEvacuation(env.client, hostA, { kind: 'cancel', by: 'ada' });
+    expect(await handle.result()).toMatchObject({ kind: 'cancelled', movedCount: 0 });
+    for (const vm of [first!, late]) expect(centre.whereRuns(vm)).toEqual([hostA]);
+  });
+
+  it.each([60, 1])('continues in a new run after %i events', async (historyEventsMax) => {
     const all = await vms(8);
-    const outcome = await evacuate({ concurrency: 2, historyEventsMax: 60 });
+    const outcome = await evacuate({ concurrency: 2, historyEventsMax });
     expect(outcome).toMatchObject({ kind: 'completed', movedCount: 8 });
     await expectEmpty(all);
     const { raw } = await env.client.workflow.getHandle(evacuationId(hostA)).describe();

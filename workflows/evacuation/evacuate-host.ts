@@ -71,6 +71,7 @@ async function empty(run: EvacuationRun): Promise<void> {
     await run.untilCancelled(() => decidingSteps.surveyHost({ host }));
   }
   const moves = new Set<Promise<void>>();
+  let hasSurveyed = false;
   for (;;) {
     await run.untilMayBegin();
     if (run.isCancelled) break;
@@ -82,11 +83,16 @@ async function empty(run: EvacuationRun): Promise<void> {
       moves.add(move);
       continue;
     }
-    if (isHistoryLong(policy.historyEventsMax)) await continueInNewRun(run, moves);
+    // A run that continued before its first survey could do so for ever.
+    if (isHistoryLong(policy.historyEventsMax) && (hasSurveyed || !patched(patches.surveysFirst))) {
+      await continueUnlessCancelled(run, moves);
+      break;
+    }
     if (moves.size === 0) run.enter('survey', 'the ledger');
     const survey = await run.untilCancelled(
       () => decidingSteps.surveyHost({ host, mayBeOffline: true }));
     if (survey === null) break;
+    hasSurveyed = true;
     run.take(survey);
     if (run.isOver) break;
     if (run.isIdle) {
@@ -106,11 +112,12 @@ const isHistoryLong = (historyEventsMax: number): boolean => {
 };
 
 /** Continues as new. The next run cannot await this run's children, so they end first. */
-async function continueInNewRun(
+async function continueUnlessCancelled(
   run: EvacuationRun, moves: ReadonlySet<Promise<void>>,
 ): Promise<void> {
   await Promise.all(moves);
   await condition(allHandlersFinished);
+  if (run.isCancelled && patched(patches.keepsLateCancel)) return;
   await continueAsNew<typeof evacuateHost>({
     ...run.input, policy: run.status.policy, carried: run.carried });
 }
