@@ -88,6 +88,6 @@ export const patches = {
   clearsDueRetries: 'clears-due-retries',
   /** Each run of an evacuation surveys the host before it continues as new. */
   surveysFirst: 'surveys-first',
-  /** An evacuation ends if it is cancelled while it waits to continue as new. */
+  /** A cancelled run ends, instead of continuing as new or waiting again. */
   keepsLateCancel: 'keeps-late-cancel',
 } as const;

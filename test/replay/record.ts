@@ -170,6 +170,14 @@ const scenes: Readonly<Record<string, Scene>> = {
       await commandMigration(env.client, id, { kind: 'cancel', by: 'a test' });
     });
   },
+  'move-cancelled-in-temporal': async (centre) => {
+    centre.copyMs = 60_000;
+    centre.faults.set('commandSession', () => { throw new CodedError('vmm/protocol', 'no reply'); });
+    return move(centre, async (id) => {
+      await whileCopying(centre);
+      await env.client.workflow.getHandle(id).cancel();
+    });
+  },
   'move-to-another-site': async (centre) => {
     Object.assign(centre, { disks: 1, shared: true, failover: 'automatic' });
     vmNumber += 1;

@@ -8,6 +8,7 @@ import {
 } from '@temporalio/workflow';
 import { standbyMessages, standbyRun } from '../../contracts/cloud/standby.ts';
 import type { StandbyLoan, StandbySettings, StandbyVm } from '../../contracts/cloud/standby.ts';
+import { throwIfCancelled } from '../late-cancel.ts';
 import { patches } from '../patches.ts';
 import { borrow, endLoan, lent } from './cloud-disks.ts';
 import { recordRun, removeRun } from './runs.ts';
@@ -105,6 +106,7 @@ export async function keepStandby(
       await recordRun(runOf(state));
     }
     await serve(state, requests);
+    throwIfCancelled();
   } catch (error) {
     if (!isCancellation(error)) throw error;
     return CancellationScope.nonCancellable(() => removeDisks(state));

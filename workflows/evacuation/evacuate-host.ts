@@ -94,7 +94,7 @@ async function empty(run: EvacuationRun): Promise<void> {
     if (survey === null) break;
     hasSurveyed = true;
     run.take(survey);
-    if (run.isOver) break;
+    if (run.isOver || (run.isCancelled && patched(patches.keepsLateCancel))) break;
     if (run.isIdle) {
       if (moves.size === 0) run.enter('waiting', 'migrations of other requests, or a retry');
       await run.untilChange();

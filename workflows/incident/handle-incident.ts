@@ -9,6 +9,7 @@ import {
 import { repairType } from '../../contracts/health/repair.ts';
 import type { Approval, RepairInput, RepairOutcome } from '../../contracts/health/repair.ts';
 import { failureOf } from '../failure-of.ts';
+import { throwIfCancelled } from '../late-cancel.ts';
 import { runChild } from '../relay.ts';
 import { IncidentRun } from './incident-run.ts';
 import { nextMove, type Move } from './next-move.ts';
@@ -36,6 +37,7 @@ export async function handleIncident(input: { readonly subject: string }): Promi
   const delay: Delay = { reason: '', untilMs: 0, declinedCount: 0, needsCalm: false };
   while (incident.closedAtMs === null) {
     if (workflowInfo().continueAsNewSuggested && !run.hasApproval && run.isSaved) {
+      throwIfCancelled();
       await continueAsNew<typeof handleIncident>({ subject: input.subject });
     }
     const approval = run.takeApproval();

@@ -27,7 +27,12 @@ export function listenForCommands(run: MigrationRun): void {
     const command = { kind: 'cancel', by: 'a cancellation request in Temporal' } as const;
     if (run.status.phase === 'done') return;
     validate(run, command);
-    await apply(run, command);
+    run.isCancelPending = patched(patches.keepsLateCancel);
+    try {
+      await apply(run, command);
+    } finally {
+      run.isCancelPending = false;
+    }
   }));
 }
 

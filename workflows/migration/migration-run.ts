@@ -59,6 +59,8 @@ export class MigrationRun {
   /** `resume` commands that the session has not yet confirmed. */
   pendingResumeCount = 0;
   cancelledBy: string | null = null;
+  /** True while Temporal's own cancellation request is on its way to the session. */
+  isCancelPending = false;
   /** Scope of the current step, which a cancel can interrupt. */
   stepScope: CancellationScope | null = null;
   /** Side tasks that end with the session. */
@@ -158,7 +160,10 @@ export class MigrationRun {
   /** A new deadline needs a new run too, because a running activity's timeout cannot change. */
   get needsNewRun(): boolean {
     return (workflowInfo().continueAsNewSuggested || this.#hasNewDeadline)
-      && this.cancelledBy === null && allHandlersFinished();
+      && this.cancelledBy === null && !this.hasCommand;
+  }
+  get hasCommand(): boolean {
+    return this.isCancelPending || !allHandlersFinished();
   }
   get carried(): CarriedMigration {
     const { percent, progress, warnings } = this.status;
@@ -227,7 +232,7 @@ export class MigrationRun {
   /** Waits until no side task or message handler is running. */
   async idle(): Promise<void> {
     await Promise.all(Object.values(this.background));
-    await condition(allHandlersFinished);
+    await condition(() => !this.hasCommand);
   }
 
   /** Starts a phase and publishes it. `waitsFor` is shown by `novacron why`. */

@@ -86,6 +86,8 @@ export async function retryLostSessions(
 export async function continueInNewRun(
   run: MigrationRun, torn: InterruptedSwitchovers | undefined = run.status.torn,
 ): Promise<never> {
+  // The SDK may resolve a condition before it delivers a command of the same workflow task.
+  if (run.hasCommand && patched(patches.keepsLateCancel)) await condition(() => !run.hasCommand);
   if (run.cancelledBy !== null) throw codedFailure('migration/cancelled', run.cancelledBy);
   return continueAsNew({
     ...run.input, policy: { ...run.status.policy, deadlineMs: run.remainingMs },

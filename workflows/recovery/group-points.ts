@@ -9,6 +9,7 @@ import {
 import { groupPointsId } from '../../contracts/recovery/protection.ts';
 import type { GroupStep, ProtectedVm } from '../../contracts/recovery/protection.ts';
 import { failureOf } from '../failure-of.ts';
+import { throwIfCancelled } from '../late-cancel.ts';
 import { policySteps, promptSteps } from './protection-steps.ts';
 
 const everyMs = 60_000;
@@ -62,6 +63,7 @@ export async function groupPoints({ group }: { readonly group: string }): Promis
     }
     await sleep(failedCount === 0 ? everyMs : Math.min(everyMs, retryMs * failedCount));
   }
+  throwIfCancelled();
   await continueAsNew<typeof groupPoints>({ group });
 }
 setWorkflowOptions({ versioningBehavior: 'AUTO_UPGRADE' }, groupPoints);

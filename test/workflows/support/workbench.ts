@@ -111,6 +111,8 @@ export interface WorkerOptionsOfTest {
   readonly centre: FakeDatacentre;
   readonly payloadKeysPath?: string | null;
   readonly buildId?: string;
+  /** Used instead of the control worker's activities of the same names. */
+  readonly activities?: object;
 }
 
 const common = (env: TestWorkflowEnvironment) => ({
@@ -124,13 +126,13 @@ const common = (env: TestWorkflowEnvironment) => ({
 
 /** A control worker on the server under test; not running yet. */
 export async function controlWorker(
-  { env, centre, payloadKeysPath = null, buildId = 'b1' }: WorkerOptionsOfTest,
+  { env, centre, payloadKeysPath = null, buildId = 'b1', activities }: WorkerOptionsOfTest,
 ): Promise<Worker> {
+  const options = await controlWorkerOptions({
+    ledger: centre.control, site: centre.site, client: env.client, payloadKeysPath,
+  });
   return Worker.create({
-    ...common(env),
-    ...(await controlWorkerOptions({
-      ledger: centre.control, site: centre.site, client: env.client, payloadKeysPath,
-    })),
+    ...common(env), ...options, activities: { ...options.activities, ...activities },
     // The time-skipping server knows no versions; a real one refuses PINNED without them.
     ...(env.supportsTimeSkipping ? {} : {
       workerDeploymentOptions: {
