@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { describeWith, missingPrograms, missingRoot } from '../../test/support/lab-needs.ts';
 import { checkDigest } from './checksum.mjs';
+import { fromCondaForge } from './conda.mjs';
 import { installLocked } from './node-packages.mjs';
 import { endChildren, runProgram } from './process.mjs';
 import { checkKernel, isAtLeast, parseVersion } from './requirements.mjs';
@@ -38,6 +39,16 @@ describe('requirements', () => {
     expect(systemPackages('cluster')).not.toContain('maven');
     expect(systemPackages('models')).toContain('default-jre-headless');
   });
+});
+
+it('runs one micromamba at a time', async () => {
+  const bin = join(folder, 'conda-bin');
+  mkdirSync(bin);
+  writeFileSync(join(bin, 'micromamba'),
+    `#!/bin/sh\nmkdir ${bin}/busy && sleep 0.2 && rmdir ${bin}/busy && echo "$4 $8"\n`, { mode: 0o755 });
+  const env = { PATH: `${bin}:${process.env['PATH']}` };
+  const install = (name: string) => fromCondaForge(name, [`${name}=1`], { cache: folder, env });
+  expect(await Promise.all(['a', 'b', 'c'].map(install))).toEqual(['a a=1\n', 'b b=1\n', 'c c=1\n']);
 });
 
 describe('a file from elsewhere', () => {

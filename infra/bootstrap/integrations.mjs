@@ -3,6 +3,7 @@
 import { cpSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { fromCondaForge } from './conda.mjs';
 import { installLocked } from './node-packages.mjs';
 import { cache, root } from './paths.mjs';
 import { SetupError, runProgram } from './process.mjs';
@@ -10,7 +11,7 @@ import { fromPypi } from './python.mjs';
 import { requireTool } from './requirements.mjs';
 import { goFlags, goInstall } from './temporal.mjs';
 import { selectsIsolatedTest } from './test-filters.mjs';
-import { fromCondaForge, toolStep, tools } from './tools.mjs';
+import { toolStep, tools } from './tools.mjs';
 
 const documentPath = 'sdk/openapi.json';
 

@@ -2,8 +2,9 @@
 import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { fromCondaForge } from './conda.mjs';
 import { cache } from './paths.mjs';
-import { SetupError, findProgram, runProgram } from './process.mjs';
+import { runProgram } from './process.mjs';
 import { fromPypi, pipInstall } from './python.mjs';
 
 /** Unpacks packages and their missing dependencies. Installing them would start their services. */
@@ -22,26 +23,18 @@ const unpackDebs = (...packages) => async (folder, options) => {
   await runProgram('chmod', ['-R', 'ug-s', folder], options);
 };
 
-const fromCondaForge = (spec, ...more) => (folder, options) => {
-  if (!findProgram('micromamba')) {
-    throw new SetupError(`${spec} comes from conda-forge: install micromamba and try again`);
-  }
-  return runProgram('micromamba', [
-    'create', '--yes', '--prefix', folder, '--override-channels', '--channel', 'conda-forge', spec,
-    ...more,
-  ], options);
-};
+const condaPackage = (spec) => (folder, options) => fromCondaForge(folder, [spec], options);
 
 const installers = {
   ceph: unpackDebs('ceph-base', 'ceph-common', 'ceph-mon', 'ceph-osd', 'qemu-block-extra'),
-  seaweedfs: fromCondaForge('seaweedfs=4.18'),
-  mailpit: fromCondaForge('mailpit=1.29.5'),
-  restic: fromCondaForge('restic=0.18.1'),
-  vault: fromCondaForge('vault=2.0.1'),
+  seaweedfs: condaPackage('seaweedfs=4.18'),
+  mailpit: condaPackage('mailpit=1.29.5'),
+  restic: condaPackage('restic=0.18.1'),
+  vault: condaPackage('vault=2.0.1'),
   pyarrow: (folder, options) => fromPypi(folder, ['pyarrow==21.0.0'], options),
   // It needs Python 3.12, and its numpy does not work with a newer pyarrow.
   'focus-validator': async (folder, options) => {
-    await fromCondaForge('python=3.12', 'pip')(folder, options);
+    await fromCondaForge(folder, ['python=3.12', 'pip'], options);
     await pipInstall(folder, ['focus-validator==2.2.1', 'pyarrow<22'], options);
   },
   // Kept apart from the project's packages, which it would outnumber.

@@ -5,6 +5,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { checkDigest } from './checksum.mjs';
+import { fromCondaForge } from './conda.mjs';
 import { cache as defaultCache } from './paths.mjs';
 import { SetupError, findProgram, runProgram } from './process.mjs';
 import { isAtLeast, parseVersion, requireTool } from './requirements.mjs';
@@ -37,14 +38,11 @@ const isUsable = async (program) => {
   return isAtLeast(parseVersion(/Server (\d[\d.]*)/.exec(text)?.[1] ?? '0.0'), serverVersionMin);
 };
 
-const fromCondaForge = async (program, { cache, env, log, onLine }) => {
-  if (!findProgram('micromamba', env.PATH)) throw new SetupError('micromamba is not installed');
+const fromPackage = async (program, { cache, env, log, onLine }) => {
   const prefix = join(cache, 'temporal-conda');
   rmSync(prefix, { recursive: true, force: true });
-  await runProgram('micromamba', [
-    'create', '--yes', '--prefix', prefix, '--override-channels', '--channel', 'conda-forge',
-    `temporalio-cli=${prebuiltVersion}`,
-  ], { env, log, onLine, timeoutMs: downloadMsMax });
+  await fromCondaForge(prefix, [`temporalio-cli=${prebuiltVersion}`],
+    { cache, env, log, onLine, timeoutMs: downloadMsMax });
   symlinkSync('../temporal-conda/bin/temporal', program);
 };
 
@@ -71,7 +69,7 @@ const fromGo = async (_program, context) => {
 };
 
 const sources = [
-  ['conda-forge', fromCondaForge], ["Temporal's release", fromRelease], ['Go build', fromGo],
+  ['conda-forge', fromPackage], ["Temporal's release", fromRelease], ['Go build', fromGo],
 ];
 
 /**

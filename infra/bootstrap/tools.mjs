@@ -2,8 +2,8 @@
 import { execFileSync } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { fromCondaForge } from './conda.mjs';
 import { cache, root } from './paths.mjs';
-import { SetupError, findProgram, runProgram } from './process.mjs';
 import { requireTool } from './requirements.mjs';
 
 export const tools = join(cache, 'sdk');
@@ -17,16 +17,6 @@ export const toolStep = (program, packages, install) => ({
     await install(join(tools, program), packages, context);
   },
 });
-
-export const fromCondaForge = (folder, packages, context) => {
-  if (!findProgram('micromamba')) {
-    throw new SetupError(`${packages[0]} needs conda-forge: install micromamba and try again`);
-  }
-  return runProgram('micromamba', [
-    'create', '--yes', '--prefix', folder, '--override-channels', '--channel', 'conda-forge',
-    ...packages,
-  ], context);
-};
 
 /** LLVM's tools read only the profiles of the LLVM version that rustc has. */
 export const rustCoverageStep = () => {
