@@ -5,6 +5,7 @@ import { dirname, isAbsolute, join, normalize } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { extract } from 'tar-stream';
 import { CodedError } from '../../contracts/failures.ts';
+import { requireTarSize } from '../../lib/tar-header.ts';
 import { unreadable } from './readers/foreign-vm.ts';
 import { writeWithinSpace } from './local-files.ts';
 
@@ -23,6 +24,7 @@ async function walk(path: string, visit: Visit): Promise<void> {
   const seen = new Set<string>();
   try {
     for await (const member of members) {
+      requireTarSize(member.header);
       const { type, size } = member.header;
       const name = normalize(member.header.name);
       if (isAbsolute(name) || name.split('/').includes('..')) {

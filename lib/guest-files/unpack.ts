@@ -8,6 +8,7 @@ import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { extract, type Header } from 'tar-stream';
 import { CodedError } from '../../contracts/failures.ts';
+import { requireTarSize } from '../tar-header.ts';
 import { isReparsePoint, reparseReason } from './entries.ts';
 import { bytesOf, textOf, type Raw } from './names.ts';
 import { safeMode, safeTime, writeNewFile, type Attributes, type Meter } from './output.ts';
@@ -75,6 +76,7 @@ class Unpacker {
 
   async add(header: Header, content: AsyncIterable<Buffer>): Promise<void> {
     const name = checkedName(header.name);
+    requireTarSize({ ...header, name: textOf(name) });
     await this.leave(posix.dirname(name));
     if (name === '.' ? header.type !== 'directory' : this.#open.length === 0) throw misplaced(name);
     const [path, target] = [this.#pathOf(name), header.linkname ?? ''];

@@ -31,6 +31,27 @@ it.each([
   for (const input of inputs) expect(await outcomeOf(parser, Buffer.from(input))).not.toBe('accepted');
 });
 
+it.each(['guest-folder', 'ova', 'cluster-backup'])('%s answers whatever size a tar header names', async (name) => {
+  const parser = await targets[name]!();
+  const seed = parser.seeds.at(-1) as Buffer;
+  const headers = [...seed.toString('latin1').matchAll(/ustar/g)].map(({ index }) => index - 257);
+  const files = headers.filter((at) => seed.toString('latin1', at + 156, at + 157) === '0');
+  expect(files).not.toEqual([]);
+  const outcomeWith = (at: number, size: string) => {
+    const input = Buffer.from(seed);
+    input.write(size.padEnd(12, '0'), at + 124, 'latin1');
+    return outcomeOf(parser, input);
+  };
+  for (const at of headers) {
+    // No number in base 256, a negative one, a huge one, and no octal number.
+    for (const size of ['\x99', '\xff', '\x80\x7f', 'x']) {
+      const outcome = await outcomeWith(at, size);
+      if (files.includes(at)) expect(outcome, `${size} at ${at}`).not.toBe('accepted');
+    }
+  }
+  expect(await outcomeWith(files[0]!, '\x99')).toContain('has an invalid size');
+});
+
 it.each([
   'a huge OVF manifest', 'XML of many elements', 'XML of many namespaces',
   'deep workflow input', 'an endless NBD reply', 'a call to Temporal of many fields',

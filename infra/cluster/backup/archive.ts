@@ -12,6 +12,7 @@ import type { Pack } from 'tar-stream';
 import { z } from 'zod';
 import { CodedError } from '../../../contracts/failures.ts';
 import { readText } from '../../../lib/bounded-read.ts';
+import { requireTarSize } from '../../../lib/tar-header.ts';
 import { damaged, decrypt, encrypt } from './cipher.ts';
 
 const manifestName = 'manifest.json';
@@ -122,6 +123,7 @@ export async function readBackupFile(
   let manifest: unknown = null;
   const take = async (): Promise<void> => {
     for await (const member of members) {
+      requireTarSize(member.header);
       const [{ name, type }, content] = [member.header, member as AsyncIterable<Buffer>];
       if (type !== 'file' || name.split('/').some((part) => part === '' || part === '..')) {
         throw damaged(path, `${name} is not a file inside the archive`);
