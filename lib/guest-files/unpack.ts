@@ -76,7 +76,7 @@ class Unpacker {
 
   async add(header: Header, content: AsyncIterable<Buffer>): Promise<void> {
     const name = checkedName(header.name);
-    requireTarSize({ ...header, name: textOf(name) });
+    requireTarSize(header, textOf);
     await this.leave(posix.dirname(name));
     if (name === '.' ? header.type !== 'directory' : this.#open.length === 0) throw misplaced(name);
     const [path, target] = [this.#pathOf(name), header.linkname ?? ''];
