@@ -5,7 +5,7 @@ import { timing } from '../../contracts/limits.ts';
 import type { HostView, VmEntry } from '../../contracts/ownership.ts';
 import type { VmSpec } from '../../contracts/runner.ts';
 import type { LifecycleOutcome } from '../../contracts/vm-lifecycle.ts';
-import { abandonedVms, unstartedVms, watchForFailover } from './failover-watch.ts';
+import { abandonedVms, FailoverAttempts, unstartedVms, watchForFailover } from './failover-watch.ts';
 
 const shared: VmSpec['disks'][number] = {
   name: 'data', format: 'raw', sizeBytes: 1 << 20, sourceImage: null,
@@ -196,6 +196,18 @@ describe('a silent host', () => {
       watch.close();
     });
   });
+});
+
+it('forgets the failover attempts that ended long ago, and no open one', () => {
+  const attempts = new FailoverAttempts();
+  const named = (name: string): VmEntry => entry({ vm: vmName(name) });
+  const [open, old, recent, last] = [named('open'), named('old'), named('recent'), named('last')];
+  for (const one of [open, old, recent, last]) attempts.begin(one, 0);
+  attempts.ended(old, 0);
+  attempts.ended(recent, 3_000_000);
+  attempts.ended(last, 4_000_000);
+  expect([open, old, recent].map((one) => attempts.begin(one, 4_000_000)))
+    .toEqual(['wait', 'first', 'again']);
 });
 
 describe('a silent host without a VM to fail over', () => {

@@ -83,6 +83,9 @@ const askAgainMs = { first: 1_000, max: 30_000 } as const;
  */
 const openCountMax = defaultHostFailoverPolicy.concurrency;
 
+/** An attempt that ended this long ago no longer affects the backoff or the order. */
+const forgetAfterMs = 3_600_000;
+
 type Asked = Pick<VmEntry, 'vm' | 'epoch' | 'owner'>;
 
 /** Failover attempts: one at a time per VM and epoch, with backoff after failures. */
@@ -120,6 +123,9 @@ export class FailoverAttempts {
 
   /** Records the end of an attempt. If the VM has not moved, it counts as a failure. */
   ended({ vm, epoch }: Pick<VmEntry, 'vm' | 'epoch'>, nowMs: number): void {
+    for (const [name, { againAtMs }] of this.#asked) {
+      if (nowMs > againAtMs + forgetAfterMs) this.#asked.delete(name);
+    }
     const known = this.#asked.get(vm);
     if (known?.epoch !== epoch) return;
     const waitMs = Math.min(askAgainMs.max, askAgainMs.first * 2 ** known.endedCount);

@@ -62,7 +62,15 @@ async function isDue(
   return isOld(atMs);
 }
 
+/** A time this old saves no request, and its VM may be gone for good. */
+function forgetOldPasses({ maintainedAtMs }: Cache): void {
+  for (const [vm, atMs] of maintainedAtMs) {
+    if (Math.abs(Date.now() - atMs) >= passEveryMsMax) maintainedAtMs.delete(vm);
+  }
+}
+
 async function listDue(opened: Opened, after: string): Promise<DueVms> {
+  if (after === '') forgetOldPasses(opened.cache);
   // Each VM's pass reports an unreadable policy, and still extends the locks.
   const policy = await policyOf(opened, 0).catch((error: unknown) => {
     if (isDamage(error)) return null;
