@@ -123,8 +123,9 @@ async function expectWhole({ boots, endsOn }: Pick<Cut, 'boots' | 'endsOn'>, tol
   expect(writesInBackup).toBeGreaterThan(0);
 }
 
-const toldOf = ({ outcome, runsOn, failure, warnings, exactness }: Record<string, unknown>) =>
-  ({ outcome, toldRunsOn: runsOn, failure, warnings, exactness });
+const toldOf = (
+  { outcome, runsOn, failure, compensationFailures, warnings, exactness }: Record<string, unknown>,
+) => ({ outcome, toldRunsOn: runsOn, failure, compensationFailures, warnings, exactness });
 
 /** Converts a time of that machine's clock to the earliest that it can be on ours. */
 async function clockOf(machine: EmulatedMachine): Promise<(ms: number) => number> {
