@@ -1,6 +1,7 @@
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { pack, type Header } from 'tar-stream';
 import { afterEach, beforeEach, expect, it } from 'vitest';
@@ -48,6 +49,22 @@ it.each<[string, Headers[]]>([
   await expect(unpack(archiveOf(headers))).rejects.toThrow(/not within the folder|EEXIST/);
   expect(readdirSync(folder)).toEqual(['own']);
   expect(readFileSync(join(folder, 'own'), 'utf8')).toBe('own');
+});
+
+it.each([
+  ['a hard link', '1', 'x'], ['a link', '2', 'x'], ['a pipe', '6', 'x'],
+  ['a contiguous file', '7', 'x'], ['a sparse file', 'S', 'x'], ['a sparse file', 'S', ''],
+])('refuses %s (type %s, content "%s") instead of dropping data', async (_, type, content) => {
+  const archive = pack();
+  archive.entry({ name: './', type: 'directory' });
+  archive.entry({ name: './a', linkname: './b' }, content);
+  archive.finalize();
+  const bytes = await buffer(archive as AsyncIterable<Buffer>);
+  // `pack` writes no such entry, so change its type and checksum.
+  const header = bytes.subarray(512, 1_024).fill(type, 156, 157).fill(' ', 148, 156);
+  header.write(header.reduce((sum, byte) => sum + byte, 0).toString(8).padStart(6, '0'), 148);
+  await expect(unpack(Readable.from([bytes]))).rejects.toThrow('the entry ./a has data, but is no regular file');
+  expect(readdirSync(folder)).toEqual(['own']);
 });
 
 it('keeps nothing of an archive that is cut off, or fails', async () => {

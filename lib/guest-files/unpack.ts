@@ -39,6 +39,16 @@ function checkedName(name: Raw): Raw {
   return path;
 }
 
+const typesWithoutData: readonly Header['type'][] =
+  ['link', 'symlink', 'character-device', 'block-device', 'fifo'];
+
+/** Skipping the data of any other entry would lose it, or the entries that it spans, unnoticed. */
+function requireNoStrayData({ name, type, size }: Header): void {
+  if (type === 'file' || type === 'directory') return;
+  if (size === 0 && typesWithoutData.includes(type)) return;
+  throw new Error(`the entry ${textOf(name.slice(0, 500))} has data, but is no regular file`);
+}
+
 class Unpacker {
   readonly omissions: Omissions = { specialCount: 0, missingCount: 0, missing: [] };
   /** The folders above the next entry; tar works depth first. */
@@ -77,6 +87,7 @@ class Unpacker {
   async add(header: Header, content: AsyncIterable<Buffer>): Promise<void> {
     const name = checkedName(header.name);
     requireTarSize(header, textOf);
+    requireNoStrayData(header);
     await this.leave(posix.dirname(name));
     if (name === '.' ? header.type !== 'directory' : this.#open.length === 0) throw misplaced(name);
     const [path, target] = [this.#pathOf(name), header.linkname ?? ''];
