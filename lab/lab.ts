@@ -4,8 +4,9 @@
  * elsewhere (compose.ts, bench/, tests).
  */
 import {
-  cpSync, existsSync, globSync, mkdirSync, readFileSync, rmSync, rmdirSync, writeFileSync,
+  cpSync, existsSync, globSync, mkdirSync, readFileSync, rmdirSync, writeFileSync,
 } from 'node:fs';
+import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { CodedError } from '../contracts/failures.ts';
 import { mountGuestMemory } from '../lib/memory-mount.ts';
@@ -242,10 +243,15 @@ export class Lab {
 
 /** File systems that were mounted inside a lab, the innermost first. */
 async function unmountBelow(directories: readonly string[]): Promise<void> {
-  const mounts = readFileSync('/proc/self/mounts', 'utf8').split('\n')
+  const mounts = (): string[] => readFileSync('/proc/self/mounts', 'utf8').split('\n')
     .map((line) => line.split(' ')[1] ?? '')
     .filter((path) => directories.some((directory) => path.startsWith(`${directory}/`)));
-  for (const path of mounts.toReversed()) await runCommand(['umount', path]);
+  for (const path of mounts().toReversed()) {
+    // Lazily, because a second process that removes the lab keeps the mount busy for a moment.
+    await runCommand(['umount', '--lazy', path]).catch((error: unknown) => {
+      if (mounts().includes(path)) throw error;
+    });
+  }
 }
 
 /** Removes everything that a lab has made, from its record alone; repeats do nothing. */
@@ -271,7 +277,8 @@ export async function lowerLab(id: string): Promise<void> {
   // Lazily, because this process may hold a file there. If it stays mounted, the removal fails.
   await runCommand(['umount', '--lazy', labDirectories(id).memory]).catch(() => undefined);
   for (const path of [...(state?.directories ?? []), ...(state?.files ?? [])]) {
-    rmSync(path, { recursive: true, force: true });
+    // `rmSync` stops silently at the first entry that another process has removed.
+    await rm(path, { recursive: true, force: true });
   }
   removeLabState(id);
 }

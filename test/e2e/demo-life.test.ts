@@ -86,7 +86,8 @@ describeInLab('the demo', () => {
     expect(remainsOf(id)).not.toEqual([]);
     child.kill('SIGKILL');
     await ends;
-    expect(await down()).toContain(`removed lab ${id}`);
+    // It need not name the lab: any test that raises one meanwhile sweeps it too.
+    await down();
     expect(remainsOf(id)).toEqual([]);
   };
   const leavesNothing = 'leaves nothing after --down when it is killed while';

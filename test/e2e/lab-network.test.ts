@@ -1,7 +1,10 @@
 /** The lab's network on a real kernel: two labs side by side, limits, and nothing left behind. */
 import { spawn } from 'node:child_process';
-import { existsSync } from 'node:fs';
+import { once } from 'node:events';
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { release } from 'node:os';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { afterEach, expect, it } from 'vitest';
 import { runCommand } from '../../lab/command.ts';
@@ -89,6 +92,27 @@ describeWith('the lab network', missingRoot(), () => {
     expect(lab.isRunning('sleeper')).toBe(false);
     for (const name of lab.plan.namespaces) expect(namespaceExists(name)).toBe(false);
     for (const path of Object.values(labDirectories(lab.id))) expect(existsSync(path)).toBe(false);
+  });
+
+  it.each([0, 10])('is gone for both of two processes that remove it at once (%i mounts)', async (mountCount) => {
+    const { id, directories: { data } } = await raise(1);
+    for (let at = 0; at < 5_000; at += 1) writeFileSync(join(data, `file-${at}`), '');
+    for (let at = 0; at < mountCount; at += 1) {
+      mkdirSync(join(data, `mount-${at}`));
+      await runCommand(['mount', '-t', 'tmpfs', 'none', join(data, `mount-${at}`)]);
+    }
+    const script = `
+      import { existsSync } from 'node:fs';
+      import { lowerLab } from ${JSON.stringify(new URL('../../lab/lab.ts', import.meta.url).href)};
+      process.send('ready');
+      await new Promise((resolve) => process.once('message', resolve));
+      await lowerLab('${id}');
+      console.log(existsSync('${data}') ? 'left' : 'gone');`;
+    const children = [0, 1].map(() => spawn(process.execPath, ['--input-type=module', '-e', script],
+      { stdio: ['ignore', 'pipe', 'inherit', 'ipc'] }));
+    await Promise.all(children.map((child) => once(child, 'message')));
+    for (const child of children) child.send('go');
+    expect(await Promise.all(children.map((child) => text(child.stdout!)))).toEqual(['gone\n', 'gone\n']);
   });
 
   it('sweeps a lab whose maker was killed, and not a kept one', async () => {
