@@ -161,8 +161,9 @@ export class VmMonitor {
 
   /**
    * Source, after a stop: sends the device state to our listener at `socketPath` and returns the
-   * bytes sent. The VM is then paused in `postmigrate`, and `cont` resumes it. A second send needs
-   * a `cont` in between. Failure: engine/failed; the VM stays paused.
+   * bytes sent. The VM is then paused, and `cont` resumes it. A second send needs a `cont` in
+   * between: QEMU 10 aborts on one that arrives before it has reached `postmigrate`. Failure:
+   * engine/failed; the VM stays paused.
    */
   async migrateDeviceState(
     socketPath: string,

@@ -91,7 +91,7 @@ const realKind = (qemu: QemuBinary): Kind => ({
         `unix:${join(directory, `${id}.qmp`)},server=on,wait=off`,
         ...(incoming ? ['-incoming', 'defer'] : []),
       ],
-      { stdio: 'ignore', env: { ...process.env, ...qemu.environment } },
+      { stdio: ['ignore', 'ignore', 'inherit'], env: { ...process.env, ...qemu.environment } },
     );
     const until = Date.now() + 15_000;
     while (!existsSync(join(directory, `${id}.qmp`)) && Date.now() < until) {
@@ -211,6 +211,9 @@ describe.each(kinds)('$name', (kind) => {
       expect(bytesSent).toBeLessThan(2e6);
       expect(await target.runState()).toBe('paused');
       expect(await source.runState()).toBe('paused');
+      // Until then, QEMU 10 aborts on a second send instead of refusing it.
+      await expect.poll(() => source.qmp.execute('query-status'), { timeout: 10_000 })
+        .toMatchObject({ status: 'postmigrate' });
       await expect(source.migrateDeviceState(socketPath)).rejects.toMatchObject({
         code: 'vmm/protocol',
       });
