@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { afterEach, expect, it } from 'vitest';
 import { Lab, labDirectories } from '../../lab/lab.ts';
 import { processesOfLab } from '../../lab/processes.ts';
-import { listLabs, readLabState } from '../../lab/state.ts';
+import { listLabs, markOf, readLabState, writeLabState } from '../../lab/state.ts';
 import { installationRoot, scriptPath } from '../../lib/installation.ts';
 import { itLong } from '../support/it-long.ts';
 import { describeInLab } from '../support/lab-needs.ts';
@@ -73,6 +73,19 @@ async function down(): Promise<string> {
   return said;
 }
 
+/**
+ * Makes this process the owner of a demo's lab, because other tests sweep a lab whose owner is
+ * dead. The demo is stopped first, so that it cannot write the record again.
+ */
+async function adoptLab(id: string, child: ChildProcess): Promise<void> {
+  child.kill('SIGSTOP');
+  await expect.poll(() => readFileSync(`/proc/${child.pid}/status`, 'utf8'), { timeout: testMsMax })
+    .toMatch(/^State:\s+T/m);
+  const state = readLabState(id);
+  if (state === null) throw new Error(`lab ${id} has no record`);
+  writeLabState({ ...state, owner: markOf('test', process.pid) });
+}
+
 describeInLab('the demo', () => {
   afterEach(async () => {
     for (const child of running.splice(0)) child.kill('SIGKILL');
@@ -84,10 +97,10 @@ describeInLab('the demo', () => {
     await says(moment);
     const [id = ''] = labs();
     expect(remainsOf(id)).not.toEqual([]);
+    await adoptLab(id, child);
     child.kill('SIGKILL');
     await ends;
-    // It need not name the lab: any test that raises one meanwhile sweeps it too.
-    await down();
+    expect(await down()).toContain(`removed lab ${id}`);
     expect(remainsOf(id)).toEqual([]);
   };
   const leavesNothing = 'leaves nothing after --down when it is killed while';
