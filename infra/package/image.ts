@@ -74,7 +74,8 @@ function writeLayout(layout: string, layerTar: Buffer): void {
     rootfs: { type: 'layers', diff_ids: [`sha256:${hash('sha256', layerTar)}`] },
     config: {
       User: `${user}:${user}`, WorkingDir: home, Entrypoint: [`${home}/node_modules/.bin/node`],
-      Cmd: ['cli/main.js', '--help'], Env: ['MALLOC_ARENA_MAX=2'],
+      Cmd: ['cli/main.js', '--help'],
+      Env: ['MALLOC_ARENA_MAX=2', 'MALLOC_TRIM_THRESHOLD_=1048576'],
     },
   }));
   const manifest = blob('manifest.v1+json', json({

@@ -16,7 +16,8 @@ pub fn differ(page: &mut [u8], other: &[u8]) {
 
 struct Slot {
     number: u64,
-    page: Box<Page>,
+    /// Not boxed: glibc returns one large block to the system, but keeps many small ones.
+    page: Page,
     /// Sent or asked for since the hand came by.
     is_used: bool,
 }
@@ -31,7 +32,7 @@ pub struct SentPages {
 }
 
 impl SentPages {
-    /// Allocates as pages arrive, at most `bytes_max` plus 2 %.
+    /// Takes memory as pages arrive, at most `bytes_max` plus 2 %.
     pub fn new(bytes_max: usize) -> Self {
         let slots_max = bytes_max / PAGE_BYTES;
         Self { slots: Vec::new(), places: HashMap::new(), slots_max, hand: 0 }
@@ -60,7 +61,7 @@ impl SentPages {
         }
         if self.slots.len() < self.slots_max {
             self.places.insert(number, self.slots.len());
-            self.slots.push(Slot { number, page: Box::new(*page), is_used: false });
+            self.slots.push(Slot { number, page: *page, is_used: false });
         } else if self.slots_max > 0 {
             let place = self.take_place();
             let slot = &mut self.slots[place];

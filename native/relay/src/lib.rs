@@ -32,7 +32,7 @@ pub use arguments::{Arguments, USAGE};
 pub use decoder::Decoder;
 pub use encoder::{Encoder, Stats};
 pub use frame::{FrameHead, HEAD_BYTES, Malformed};
-pub use pump::{decode_channel, encode_channel};
+pub use pump::{NO_MEMORY_TO_DECODE, NO_MEMORY_TO_ENCODE, decode_channel, encode_channel};
 pub use window::Window;
 
 /// Bytes read from QEMU at once, and so the most that one page waits for.

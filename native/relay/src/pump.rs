@@ -1,5 +1,6 @@
 //! Copy loops between a QEMU socket and a lane, shared by the relay program and the runners' stream
-//! engine.
+//! engine. The caller owns the encoder or decoder and drops it after it has signalled the end: the
+//! guest is paused then, and freeing a full page cache takes about 15 ms.
 
 use std::io::{ErrorKind, Read};
 use std::os::unix::net::UnixStream;
@@ -13,14 +14,16 @@ use crate::{Decoder, Encoder, FrameHead, HEAD_BYTES, READ_BYTES, Stats};
 /// Longest that bytes are held back because the rest of a page may follow.
 const HOLD_MAX: Duration = Duration::from_millis(1);
 
+pub const NO_MEMORY_TO_ENCODE: &str = "there is no memory to encode it";
+pub const NO_MEMORY_TO_DECODE: &str = "there is no memory to decode it";
+
 /// Encodes what QEMU writes and passes each frame to `send`, until QEMU closes the socket. Returns
 /// the channel's digest; fails if `send` or an allocation does.
 pub fn encode_channel(
+    encoder: &mut Encoder,
     mut socket: &UnixStream,
     mut send: impl FnMut(&[u8], &Encoder) -> Result<(), String>,
 ) -> Result<u128, String> {
-    let memory = || "there is no memory to encode it".to_owned();
-    let mut encoder = Encoder::new().ok_or_else(memory)?;
     let (mut bytes, mut frame) = (vec![0; READ_BYTES], Vec::new());
     let (mut is_over, mut digest) = (false, 0);
     while !is_over {
@@ -34,10 +37,10 @@ pub fn encode_channel(
         };
         is_over = count == 0 && !encoder.holds();
         frame.clear();
-        encoder.encode(&bytes[..count], count == 0, &mut frame).ok_or_else(memory)?;
+        encoder.encode(&bytes[..count], count == 0, &mut frame).ok_or(NO_MEMORY_TO_ENCODE)?;
         if let Some(head) = frame.first_chunk() {
             digest = with_frame(digest, &FrameHead::decode(head).map_err(|why| why.to_string())?);
-            send(&frame, &encoder)?;
+            send(&frame, encoder)?;
         }
     }
     Ok(digest)
@@ -46,10 +49,10 @@ pub fn encode_channel(
 /// Passes each verified segment to `take`, with the byte count so far, until the peer closes the
 /// lane. Returns the channel's digest; fails if `take` or the lane does, or on a malformed frame.
 pub fn decode_channel(
+    decoder: &mut Decoder,
     lane: &mut LaneReader,
     mut take: impl FnMut(&[u8], Stats) -> Result<(), String>,
 ) -> Result<u128, String> {
-    let mut decoder = Decoder::new().ok_or("there is no memory to decode it")?;
     let (mut head, mut encoded) = ([0; HEAD_BYTES], Vec::new());
     let (mut stats, mut digest) = (Stats::default(), 0);
     while read_next(lane, &mut head).map_err(|error| error.to_string())? {

@@ -13,9 +13,10 @@ use std::time::Duration;
 use novacron_transport::tls::{Connector, SocketOptions};
 use novacron_transport::{Lane, LaneReader, LaneWriter, Link};
 
+use crate::Encoder;
 use crate::arguments::{Arguments, SourceOptions};
 use crate::channels::{AHEAD, BACK_BYTES_MAX, Channel, Channels, END_OF_ANSWERS, TAKEN, read_next};
-use crate::pump::encode_channel;
+use crate::pump::{NO_MEMORY_TO_ENCODE, encode_channel};
 use crate::report::{Report, follow};
 use crate::window::Window;
 
@@ -114,7 +115,8 @@ fn outward(
     socket: &UnixStream,
     mut lane: LaneWriter,
 ) -> Result<(), String> {
-    encode_channel(socket, |frame, encoder| {
+    let mut encoder = Encoder::new().ok_or(NO_MEMORY_TO_ENCODE)?;
+    encode_channel(&mut encoder, socket, |frame, encoder| {
         if !source.window.enter(number, frame.len() as u64) {
             return Err("the migration has ended".to_owned());
         }

@@ -16,7 +16,7 @@ use novacron_transport::{Incoming, Lane, LaneError, LaneReader, LaneWriter, Link
 use crate::arguments::{Arguments, TargetOptions};
 use crate::channels::{AHEAD, BACK_BYTES_MAX, Channel, Channels, END_OF_ANSWERS, TAKEN};
 use crate::report::{Report, follow};
-use crate::{CHANNELS_MAX, decode_channel};
+use crate::{CHANNELS_MAX, Decoder, NO_MEMORY_TO_DECODE, decode_channel};
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
 /// QEMU listens a moment after it was told to.
@@ -153,7 +153,8 @@ fn inward(
     mut socket: &UnixStream,
     answers: &Mutex<LaneWriter>,
 ) -> Result<(), String> {
-    decode_channel(&mut lane, |stretch, stats| {
+    let mut decoder = Decoder::new().ok_or(NO_MEMORY_TO_DECODE)?;
+    decode_channel(&mut decoder, &mut lane, |stretch, stats| {
         socket.write_all(stretch).map_err(|error| format!("QEMU stopped reading: {error}"))?;
         channels.update(number, Channel { stats, lost: None });
         send_answer(answers, TAKEN, &[]).map_err(|error| error.to_string())

@@ -8,7 +8,7 @@ use std::os::unix::net::UnixStream;
 use std::thread;
 
 use novacron_core::hello::LaneRole;
-use novacron_relay::{Window, encode_channel};
+use novacron_relay::{Encoder, NO_MEMORY_TO_ENCODE, Window, encode_channel};
 use novacron_transport::{Lane, LaneReader, LaneWriter};
 
 use crate::completion::lock;
@@ -90,7 +90,8 @@ fn send(
     lane: &mut LaneWriter,
     window: &Window,
 ) -> Result<(), String> {
-    let digest = encode_channel(socket, |frame, encoder| {
+    let mut encoder = Encoder::new().ok_or(NO_MEMORY_TO_ENCODE)?;
+    let digest = encode_channel(&mut encoder, socket, |frame, encoder| {
         let (bytes, stats) = (frame.len() as u64, encoder.stats());
         if !shared.pacer.acquire(Flow::Memory, bytes) || !window.enter(CHANNEL, bytes) {
             return Err("the session has ended".to_owned());

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::sync::atomic::Ordering;
 
 use novacron_core::frame::Refusal;
-use novacron_relay::decode_channel;
+use novacron_relay::{Decoder, NO_MEMORY_TO_DECODE, decode_channel};
 use novacron_transport::Lane;
 
 use crate::failure::Failure;
@@ -35,8 +35,11 @@ pub(super) fn serve_lane(shared: &Shared, mut lane: Lane) {
         Ok(socket) => socket,
         Err(failure) => return shared.fail(failure),
     };
+    let Some(mut decoder) = Decoder::new() else {
+        return shared.fail(Failure::stream_broke(NO_MEMORY_TO_DECODE));
+    };
     let mut taken = 0_u64;
-    let decoded = decode_channel(&mut lane.reader, |stretch, _| {
+    let decoded = decode_channel(&mut decoder, &mut lane.reader, |stretch, _| {
         vmm.write_all(stretch).map_err(|error| format!("the VMM stopped reading: {error}"))?;
         shared.device.add(stretch.len());
         taken += 1;
