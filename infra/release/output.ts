@@ -20,7 +20,12 @@ export function problemOf(step: Step, exitCode: number, lines: readonly Line[]):
   if (exitCode === 0) {
     return lines.length === 0 ? 'it printed no result' : step.shortfall?.(lines) ?? null;
   }
-  const failures = lines.at(-1)?.['failures'];
-  return Array.isArray(failures) && failures.length > 0
-    ? failures.slice(0, 5).join('; ') : `it exited with ${exitCode}`;
+  const listed = (field: string): string[] => {
+    const list = lines.at(-1)?.[field];
+    return Array.isArray(list) ? list.filter((one) => typeof one === 'string') : [];
+  };
+  const failures = [
+    ...listed('failures'), ...listed('violations'), ...listed('grows').map((one) => `${one} grows`),
+  ];
+  return failures.length > 0 ? failures.slice(0, 5).join('; ') : `it exited with ${exitCode}`;
 }

@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { installationRoot } from '../../lib/installation.ts';
+import { problemOf } from './output.ts';
 import { stepsThatRun, withStatuses } from './pages.ts';
 import { explainFailure, readFeaturePages } from './record-changes.ts';
 import { isProven, stateOf } from './record.ts';
@@ -113,6 +114,12 @@ it('keeps the evidence of a failure, and takes no second try for its cause', asy
   await expect(explainFailure(root, 2, 'x')).rejects.toThrow('one of the 1');
   await explainFailure(root, 1, 'The cache was cold.');
   expect(isProven(recordOf(steps))).toBe(true);
+});
+
+it('says why a soak failed', () => {
+  const summary = { violations: ['round 3: a backup failed'], grows: ['control 7: memoryBytes'] };
+  expect(problemOf(step('soak'), 1, [summary])).toBe('round 3: a backup failed; control 7: memoryBytes grows');
+  expect(problemOf(step('soak'), 1, [{ violations: 2 }])).toBe('it exited with 1');
 });
 
 it('ends an interrupted step and leaves it due, but fails one that hangs', async () => {
