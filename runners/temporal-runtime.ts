@@ -1,10 +1,27 @@
 /** Routes the logs and metrics of Temporal's runtime in our long-lived workers. */
+import { get, type IncomingMessage } from 'node:http';
+import { text } from 'node:stream/consumers';
 import { Runtime } from '@temporalio/worker';
 import type { Logger } from 'pino';
 import { freePort } from './free-port.ts';
 
 /** Open polls of a worker for each kind of task. The SDK's default changes between versions. */
 export const pollCount = 10;
+
+const metricsTimeoutMs = 30_000;
+
+/**
+ * Not `fetch`: its HTTP parser is WebAssembly, which V8 optimises after many scrapes. That takes
+ * 23 MB, which glibc may then keep.
+ */
+async function readMetrics(port: number): Promise<string> {
+  const reply = await new Promise<IncomingMessage>((resolve, reject) => {
+    const options = { agent: false, signal: AbortSignal.timeout(metricsTimeoutMs) };
+    get(`http://127.0.0.1:${port}/metrics`, options, resolve).on('error', reject);
+  });
+  const body = await text(reply);
+  return reply.statusCode === 200 ? body : '';
+}
 
 /**
  * Installs Temporal's runtime, once per process: it logs to `logger` and handles no signals.
@@ -30,8 +47,5 @@ export async function installTemporalRuntime(
     },
     telemetryOptions: { metrics: { prometheus: { bindAddress: `127.0.0.1:${port}` } } },
   });
-  return async () => {
-    const reply = await fetch(`http://127.0.0.1:${port}/metrics`).catch(() => null);
-    return reply?.ok === true ? reply.text() : '';
-  };
+  return () => readMetrics(port).catch(() => '');
 }

@@ -33,6 +33,7 @@ import { makeCurrent } from '../../client/temporal/deployment.ts';
 import { shareReports } from './drill-reports.ts';
 import { failoverBy, watchForFailover } from './failover-watch.ts';
 import { untilUnused } from './finish.ts';
+import { limitHeapGrowth } from './heap-growth.ts';
 import { watchForIncidents } from './incidents/incident-watch.ts';
 import { runOtherReleases } from './other-releases.ts';
 import { ScheduleKeeper } from './schedule-keeper.ts';
@@ -138,6 +139,7 @@ const chosenId = chosenBuildId(configPath, config.buildId);
 const buildId = chosenId ?? installed;
 const logger = createLogger({ process: 'control', name: buildId, level: config.logLevel });
 try {
+  limitHeapGrowth();
   await awaitAddressesAndMounts(config, logger);
   await run(config, logger);
   logger.info('stopped');
