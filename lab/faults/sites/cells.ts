@@ -129,12 +129,10 @@ const outlastsLease = ({ fault }: SiteCell): boolean => harmOf(fault).kind === '
  * Nothing is reverted between sites, so from its Ready on the target has the only image that may
  * run. A runner that is held just before Ready still sends it when only its VMM is killed.
  */
-function losesCommittedImage({ phase, victim, fault }: SiteCell): boolean {
+function losesCommittedImage({ phase, victim }: SiteCell): boolean {
   if (phase === 'target/commit/before') return victim === 'target-vmm';
   if (phase !== 'target/commit/after' && !phase.startsWith('target/started/')) return false;
-  // A stopped site cannot replace its own host meanwhile.
-  if (victim === 'target-site') return fault === 'sigkill';
-  return ['target-vmm', 'target-runner', 'target-host'].includes(victim);
+  return ['target-vmm', 'target-runner', 'target-host', 'target-site'].includes(victim);
 }
 
 /** What a cell may cost by the rules of the protocol. */
@@ -153,9 +151,13 @@ export function allowedIn(cell: SiteCell): Allowance {
   }
   const inside = insideSite(cell);
   const isRunnerKilled = victim.endsWith('-runner') && fault === 'sigkill';
+  // A stopped site cannot replace its own host meanwhile.
+  const isTargetStopped =
+    victim === 'target-site' && outlastsLease(cell) && phase.startsWith('target/');
   return {
     zombie: stands, bootAfterMove: isAfterSettle(inside) || outlastsLease(cell),
-    newBoot: isGone && !isRunnerKilled && (mayBootAnew(inside) || losesCommittedImage(cell)),
+    newBoot: isGone && !isRunnerKilled && !isTargetStopped
+      && (mayBootAnew(inside) || losesCommittedImage(cell)),
   };
 }
 
