@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { coveragePage } from './coverage-page.ts';
+import { coveragePage, endsOf } from './coverage-page.ts';
 import type { ResultLine } from './results.ts';
 
 const line = {
@@ -23,6 +23,12 @@ describe('the page of coverage', () => {
     expect(page).toMatch(/\| victim, fault \| 2 \| \d+ \| \d+ \|/);
     expect(page).toContain(
       '| sigkill | 1 | 1 completed | 0.5 s, 0.5 s | 0.9 s, 0.9 s | 2.0 %, 2.0 % |');
+  });
+  it('names a cold boot in words, while a summary keeps the released value', () => {
+    const booted = { ...line, outcome: 'booted-anew' } as const;
+    expect(pageOf(booted)).toContain('| sigkill | 1 | 1 booted cold |');
+    expect(pageOf(booted)).not.toContain('booted-anew');
+    expect(endsOf([booted, line])).toBe('1 booted-anew, 1 completed');
   });
   it('says in how many runs less was looked at', () => {
     const page = pageOf(line, { ...line, beaconCount: 7 });

@@ -51,6 +51,10 @@ export function endsOf(lines: readonly Pick<ResultLine, 'outcome'>[]): string {
     .map(([outcome, times]) => `${times} ${outcome}`).join(', ');
 }
 
+/** The same for a page. The commands' summaries keep the released value, which programs read. */
+export const outcomesOf = (lines: readonly Pick<ResultLine, 'outcome'>[]): string =>
+  endsOf(lines).replace('booted-anew', 'booted cold');
+
 export const groupedBy = <L>(lines: readonly L[], nameOf: (line: L) => string): [string, L[]][] =>
   [...Map.groupBy(lines, nameOf)].toSorted(([a], [b]) => a.localeCompare(b));
 
@@ -60,7 +64,7 @@ function tableBy(
   return [...markdownTable(
     [name, 'cells', 'outcomes', 'guest answers after', 'ended after', 'sent again if completed'],
     groupedBy(lines, nameOf).map(([group, of]) => [
-      group, of.length, endsOf(of),
+      group, of.length, outcomesOf(of),
       medianAndWorst(known(of.map(({ recoveredMs }) => recoveredMs)), seconds),
       medianAndWorst(known(of.map(({ endedMs }) => endedMs)), seconds),
       medianAndWorst(known(of.map(sentAgainShare)), percent),
@@ -178,7 +182,7 @@ export function coveragePage(
     `Generated from [${name}.jsonl](${name}.jsonl) by \`node infra/docs/generate.mjs\`;`,
     '[the guide](../testing/faults.md) explains the terms.', '',
     `${runs.length} runs with a fault on ${commits.size} commits, ${coveredBy(runs).size} cells; `
-      + `${endsOf(runs)}. Not counted: ${untried} runs in which the phase was not reached or `
+      + `${outcomesOf(runs)}. Not counted: ${untried} runs in which the phase was not reached or `
       + `the lab failed. In ${idle} of the counted runs, the victim of \`oom\` allocated nothing `
       + 'and survived.', '',
     ...markdownTable(['check', 'latest run of each cell', 'all runs'],

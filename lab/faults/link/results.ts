@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import { quantile } from '../../../lib/quantile.ts';
 import { markdownTable } from '../../../lib/table.ts';
-import { endsOf, groupedBy, medianAndWorst, megabytes, seconds } from '../coverage-page.ts';
+import { groupedBy, medianAndWorst, megabytes, outcomesOf, seconds } from '../coverage-page.ts';
 import { known, linesOf } from '../results.ts';
 import { linkFaults, linkPhases, nameOfLinkCell } from './cells.ts';
 
@@ -61,7 +61,8 @@ function table(runs: readonly LinkRunLine[], all: readonly LinkRunLine[]): strin
     const bytes = (pick: (line: LinkRunLine) => number | null): string =>
       medianAndWorst(known(of.map(pick)), megabytes);
     return [
-      name, of.length, endsOf(of), medianAndWorst(known(of.map(({ endedMs }) => endedMs)), seconds),
+      name, of.length, outcomesOf(of),
+      medianAndWorst(known(of.map(({ endedMs }) => endedMs)), seconds),
       bytes((line) => line.bytesSent), bytes((line) => line.bytesLost),
       bytes((line) => bytesSentAgain(line, all)),
     ];
@@ -85,7 +86,7 @@ export function linkPage(results: string): string {
     '# Link fault results', '',
     'Generated from [faults-link.jsonl](faults-link.jsonl) by `node infra/docs/generate.mjs`;',
     '[the guide](../testing/faults.md#the-link) explains the faults.', '',
-    `${hits.length} runs in which a fault hit a copy under way: ${endsOf(hits)}. The guest was `
+    `${hits.length} runs in which a fault hit a copy under way: ${outcomesOf(hits)}. The guest was `
       + `verified in ${hits.filter(({ guestVerified }) => guestVerified).length}. Not counted: `
       + `${controls.length} controls, and ${all.length - hits.length - controls.length} runs in `
       + 'which the fault came too late or had no effect.', '',

@@ -1,7 +1,7 @@
 /** Results of a campaign between sites: a JSON line a run, and the page that sums them up. Pure. */
 import { z } from 'zod';
 import { markdownTable } from '../../../lib/table.ts';
-import { groupedBy, endsOf, medianAndWorst, seconds } from '../coverage-page.ts';
+import { groupedBy, medianAndWorst, outcomesOf, seconds } from '../coverage-page.ts';
 import { known, linesOf, withoutFolders } from '../results.ts';
 import {
   isSiteFault, isSitePhase, isSiteVictim, nameOfSiteCell, obstacleOfSite, siteCellsOf, siteGoals,
@@ -49,7 +49,7 @@ const tableBy = (
 ): string[] => [...markdownTable(
   [name, 'runs', 'outcomes', 'guest answers after', 'one site owns it after'],
   groupedBy(lines, (line) => line[name]).map(([group, of]) => [
-    group, of.length, endsOf(of),
+    group, of.length, outcomesOf(of),
     medianAndWorst(known(of.map(({ recoveredMs }) => recoveredMs)), seconds),
     medianAndWorst(known(of.map(({ endedMs }) => endedMs)), seconds),
   ])), ''];
@@ -95,7 +95,7 @@ export function sitesPage(results: string): string {
   return [
     ...head,
     `${counted(runs.length, 'run')} with a fault, of ${counted(last.size, 'cell')} and ${
-      counted(commits.size, 'commit')}: ${endsOf(runs)}. Round trip and loss between any two `
+      counted(commits.size, 'commit')}: ${outcomesOf(runs)}. Round trip and loss between any two `
       + `sites: ${distancesOf(runs)}. Not counted: ${counted(all.length - runs.length, 'run')} in `
       + 'which the phase was not reached or the lab failed.', '',
     `Worst case: ${largest((line) => line.vcpuRunningMax)} copy running and `
