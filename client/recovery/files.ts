@@ -25,7 +25,7 @@ export interface FilesOptions {
   readonly earlierVm?: boolean | undefined;
   /** Reads this volume alone, in place of the tree that the VM's system mounts. */
   readonly volume?: string | undefined;
-  /** Default: `kvm`, with emulation where /dev/kvm cannot be opened. */
+  /** Default: `kvm` if a test guest boots with it, and otherwise `tcg`, which is emulation. */
   readonly accelerator?: 'kvm' | 'tcg';
   readonly signal?: AbortSignal;
   readonly onProgress?: (progress: FilesProgress) => void;
@@ -84,7 +84,7 @@ async function onPoint<Result>(
   context: ClientContext, vm: string, path: string, options: FilesOptions,
   read: (query: FilesQuery) => Promise<Result>,
 ): Promise<FilesSource & Result> {
-  const { volume, accelerator = 'kvm', onProgress = () => undefined } = options;
+  const { volume, accelerator, onProgress = () => undefined } = options;
   const signal = AbortSignal.any([context.closed, ...options.signal ? [options.signal] : []]);
   try {
     const place = parseGuestPath(path);

@@ -1,6 +1,6 @@
 /** Chooses a new host's accelerator. The choice lasts, so a slow probe is not taken as a no. */
-import { probeAccelerator } from '../doctor/accelerator.ts';
-import type { AcceleratorReport } from '../doctor/accelerator.ts';
+import { probeAccelerator } from '../../lib/kvm/accelerator.ts';
+import type { AcceleratorReport } from '../../lib/kvm/accelerator.ts';
 
 /** Enough for a nested or overloaded machine. */
 const secondTryMs = 90_000;

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { isOpenToVmms } from './accelerator.ts';
+import { isOpenToVmms } from '../../lib/kvm/accelerator.ts';
 import { engineOf, findingsOf } from './findings.ts';
 import type { Observations } from './findings.ts';
 import { parseMachineTypes } from './observe.ts';

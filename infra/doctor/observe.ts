@@ -11,9 +11,9 @@ import { promisify } from 'node:util';
 import { z } from 'zod';
 import { readConfigFile } from '../../lib/input-file.ts';
 import { cacheDirectory, nativeProgram } from '../../lib/installation.ts';
+import { probeAccelerator, proveEmulation } from '../../lib/kvm/accelerator.ts';
 import { tmpfsOptionsOf } from '../../lib/memory-mount.ts';
 import { defaultUidBase, readSubordinateRanges, uidRangeProblem } from '../../lib/uid-range.ts';
-import { probeAccelerator, proveEmulation } from './accelerator.ts';
 import { swtpmConfinement } from './apparmor.ts';
 import { runnerPrograms, type KernelProbe, type Observations } from './findings.ts';
 

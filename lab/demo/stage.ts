@@ -5,9 +5,9 @@
 import { createHash } from 'node:crypto';
 import { copyFileSync, existsSync, mkdirSync, readdirSync, rmdirSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { probeAccelerator } from '../../infra/doctor/accelerator.ts';
 import { CodedError } from '../../contracts/failures.ts';
 import { installationRoot, version } from '../../lib/installation.ts';
+import { probeAccelerator } from '../../lib/kvm/accelerator.ts';
 import { composeLab, imageDirectory, servicesOf } from '../compose.ts';
 import type { LabServices } from '../compose.ts';
 import { placeGuestImage, systemQemuProgram } from '../guest-image.ts';

@@ -7,6 +7,7 @@ import { chmodSync, chownSync, existsSync, globSync, mkdirSync, statSync } from 
 import { join, resolve } from 'node:path';
 import { CodedError } from '../../contracts/failures.ts';
 import type { Point } from '../../contracts/recovery/repository.ts';
+import { probeUncached } from '../kvm/accelerator.ts';
 import type { PointWriter } from '../repository/point-writer.ts';
 import type { Repository } from '../repository/repository.ts';
 import { Guestfish, type Launch } from './guestfish.ts';
@@ -20,11 +21,13 @@ const pinMs = 30 * 60_000;
 const searchPath = ['/usr/local/bin', '/usr/bin', '/usr/sbin', '/bin', '/sbin'];
 const passedVariable = /^(SUPERMIN_\w+|LIBGUESTFS_(MEMSIZE|PATH))$/;
 
+type Accelerator = 'kvm' | 'tcg';
+
 export interface HelperOptions {
   readonly repository: Repository;
   readonly point: Point;
-  /** `kvm` falls back to emulation where /dev/kvm cannot be opened. */
-  readonly accelerator: 'kvm' | 'tcg';
+  /** Default: `kvm` if a test guest boots with it. libguestfs only checks that /dev/kvm opens. */
+  readonly accelerator?: Accelerator | undefined;
   readonly signal: AbortSignal;
   /** Default: one of this helper alone. */
   readonly pinHolder?: string;
@@ -46,7 +49,7 @@ export function requireLibguestfs(): void {
   }
 }
 
-function confinedCommand({ accelerator }: HelperOptions): Launch['command'] {
+function confinedCommand(accelerator: Accelerator): Launch['command'] {
   const guestfish = ['--no-new-privs', '--pdeathsig=KILL', 'guestfish', '--no-progress-bars'];
   if (!isRoot()) return ['setpriv', ...guestfish];
   const kvmGroup = accelerator === 'kvm' && statSync('/dev/kvm', { throwIfNoEntry: false })?.gid;
@@ -55,7 +58,7 @@ function confinedCommand({ accelerator }: HelperOptions): Launch['command'] {
 }
 
 /** The appliance is built for each run, so that one helper cannot alter that of the next. */
-function prepareLaunch(folder: string, socketPath: string, options: HelperOptions): Launch {
+function prepareLaunch(folder: string, socketPath: string, accelerator: Accelerator): Launch {
   const home = join(folder, 'home');
   mkdirSync(home, 0o700);
   if (isRoot()) {
@@ -64,11 +67,11 @@ function prepareLaunch(folder: string, socketPath: string, options: HelperOption
   }
   const passed = Object.entries(process.env).filter(([name]) => passedVariable.test(name));
   return {
-    command: confinedCommand(options), errorsPath: join(folder, 'errors'),
+    command: confinedCommand(accelerator), errorsPath: join(folder, 'errors'),
     environment: {
       ...Object.fromEntries(passed), PATH: searchPath.join(':'), LC_ALL: 'C',
       HOME: home, TMPDIR: home, XDG_RUNTIME_DIR: home, LIBGUESTFS_BACKEND: 'direct',
-      ...(options.accelerator === 'tcg' && { LIBGUESTFS_BACKEND_SETTINGS: 'force_tcg' }),
+      ...(accelerator === 'tcg' && { LIBGUESTFS_BACKEND_SETTINGS: 'force_tcg' }),
     },
   };
 }
@@ -129,8 +132,10 @@ export function withHelperGuest<Result>(
     // The server ends when this socket is removed with the folder.
     const socketPath = join(folder, 'nbd');
     await repository.withSignal(signal).serve({ point, socketPath });
+    // The cache would ignore a user's new `kvm` group for a day.
+    const accelerator = options.accelerator ?? (await probeUncached({ signal })).accelerator;
     signal.throwIfAborted();
-    const fish = new Guestfish(prepareLaunch(folder, socketPath, options));
+    const fish = new Guestfish(prepareLaunch(folder, socketPath, accelerator));
     const cancel = (): void => fish.abort(new CodedError('files/cancelled', point.spec.name));
     signal.addEventListener('abort', cancel);
     try {

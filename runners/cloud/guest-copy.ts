@@ -89,7 +89,7 @@ async function onCopy(
   const { point } = reader;
   const timeout = AbortSignal.timeout(input.timeoutMs ?? scriptMsMax);
   const guest = await withHelperGuest({
-    repository, point, changesTo, accelerator: 'kvm', pinHolder: preparedBranch(input.run),
+    repository, point, changesTo, pinHolder: preparedBranch(input.run),
     signal: AbortSignal.any([cancelled, timeout]),
   }, (fish) => runScript(fish, point, input)).catch((error: unknown) => {
     const reason = timeout.aborted ? 'it took too long'

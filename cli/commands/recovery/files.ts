@@ -5,7 +5,6 @@ import type { FilesOptions, FilesSource } from '../../../client/recovery/files.t
 import { failureReport } from '../../../contracts/failures.ts';
 import { pointText } from '../../../contracts/recovery/restore.ts';
 import { bytes, formatBytes } from '../../../contracts/units.ts';
-import { probeAccelerator } from '../../../infra/doctor/accelerator.ts';
 import type { GuestFile } from '../../../lib/guest-files/entries.ts';
 import { safeTime } from '../../../lib/guest-files/output.ts';
 import type { FilesProgress } from '../../../lib/guest-files/point-files.ts';
@@ -33,10 +32,9 @@ function progressText(progress: FilesProgress): string {
   }
 }
 
-async function controlOf({ world }: Context): Promise<FilesOptions> {
+function controlOf({ world }: Context): FilesOptions {
   let shownAtMs = 0;
   return {
-    accelerator: (await probeAccelerator()).accelerator,
     signal: interruptSignal(world),
     onProgress: (progress) => {
       if ('entryCount' in progress && world.now() - shownAtMs < progressEveryMs) return;
@@ -62,7 +60,7 @@ async function list(
   context: Context, vm: string, path: string | undefined, flags: Flags & { limit?: number },
 ): Promise<CommandResult> {
   const found =
-    await context.client.files.list(vm, path, { ...flags, ...await controlOf(context) });
+    await context.client.files.list(vm, path, { ...flags, ...controlOf(context) });
   const volumes = table(['VOLUME', 'TYPE', 'STATE'],
     found.volumes.map(({ name, type, state }) => [name, type, state]));
   if (found.volume === null) {
@@ -82,7 +80,7 @@ async function get(
 ): Promise<CommandResult> {
   const output = absolutePath(flags.output, context.world.workingDirectory);
   const copy =
-    await context.client.files.get(vm, path, { ...flags, output, ...await controlOf(context) });
+    await context.client.files.get(vm, path, { ...flags, output, ...controlOf(context) });
   const lines = [
     sourceLine(copy),
     `copied ${copy.path} to ${copy.output}: ${entries(copy.entryCount)}, ${size(copy.bytes)}`,

@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { CodedError } from '../../../contracts/failures.ts';
-import { probeAccelerator } from '../../../infra/doctor/accelerator.ts';
+import { probeAccelerator } from '../../../lib/kvm/accelerator.ts';
 import { quantile } from '../../../lib/quantile.ts';
 import { nowMs } from '../../client/gaps.ts';
 import { OutsideClient } from '../../client/outside-client.ts';

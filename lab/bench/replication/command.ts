@@ -3,7 +3,7 @@ import { readFile } from 'node:fs/promises';
 import type { Command } from 'commander';
 import { CodedError } from '../../../contracts/failures.ts';
 import { gib, parseBytes } from '../../../contracts/units.ts';
-import { probeAccelerator } from '../../../infra/doctor/accelerator.ts';
+import { probeAccelerator } from '../../../lib/kvm/accelerator.ts';
 import { runCommand } from '../../command.ts';
 import { loopback, openPortForwards } from '../../port-forwards.ts';
 import { RecoverySites, repository, wanPort } from '../../scenarios/dr/recovery-sites.ts';

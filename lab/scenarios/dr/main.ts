@@ -9,7 +9,7 @@ import { recoveryTiming } from '../../../contracts/recovery/recovery.ts';
 import type { RecoveryRow } from '../../../contracts/recovery/recovery.ts';
 import { CodedError } from '../../../contracts/failures.ts';
 import { bytes, formatBytes, formatMillis } from '../../../contracts/units.ts';
-import { probeAccelerator } from '../../../infra/doctor/accelerator.ts';
+import { probeAccelerator } from '../../../lib/kvm/accelerator.ts';
 import { pollUntil } from '../../../lib/poll.ts';
 import { loadRequest } from '../../bench/measure.ts';
 import { nowMs } from '../../client/gaps.ts';

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Incident } from '../../../contracts/health/incident.ts';
 import { vmName } from '../../../contracts/identity.ts';
 import { formatMillis } from '../../../contracts/units.ts';
-import { probeAccelerator } from '../../../infra/doctor/accelerator.ts';
+import { probeAccelerator } from '../../../lib/kvm/accelerator.ts';
 import type { OutsideClient } from '../../client/outside-client.ts';
 import { powerOff } from '../../faults/inject/power.ts';
 import { CopyWatch } from '../dr/copy-watch.ts';

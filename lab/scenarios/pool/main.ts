@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { stringify } from 'yaml';
-import { probeAccelerator } from '../../../infra/doctor/accelerator.ts';
+import { probeAccelerator } from '../../../lib/kvm/accelerator.ts';
 import { Lab } from '../../lab.ts';
 import type { ScenarioContext, ScenarioResult } from '../scenario.ts';
 import { composePoolStage, poolDnsName, webPool, webTemplate, type PoolStage } from './stage.ts';

@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CodedError } from '../../../contracts/failures.ts';
-import { probeAccelerator } from '../../../infra/doctor/accelerator.ts';
+import { probeAccelerator } from '../../../lib/kvm/accelerator.ts';
 import { scriptPath } from '../../../lib/installation.ts';
 import { OutsideClient } from '../../client/outside-client.ts';
 import { runCommand } from '../../command.ts';

@@ -6,7 +6,7 @@ import { connect, type NovaCron, type RolloutOptions } from '../../../client/ind
 import { headline, reportLines } from '../../../contracts/rollout/report.ts';
 import type { RolloutStatus } from '../../../contracts/rollout/rollout.ts';
 import { mib } from '../../../contracts/units.ts';
-import { probeAccelerator } from '../../../infra/doctor/accelerator.ts';
+import { probeAccelerator } from '../../../lib/kvm/accelerator.ts';
 import { OutsideClient } from '../../client/outside-client.ts';
 import { composeLab, imageDirectory } from '../../compose.ts';
 import { demoAddress, prepareGuest } from '../../demo/guests.ts';

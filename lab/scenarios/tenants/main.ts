@@ -5,7 +5,7 @@
  */
 import { join, relative } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { probeAccelerator } from '../../../infra/doctor/accelerator.ts';
+import { probeAccelerator } from '../../../lib/kvm/accelerator.ts';
 import { pollUntil } from '../../../lib/poll.ts';
 import { labSegment } from '../../compose.ts';
 import { Lab } from '../../lab.ts';

@@ -14,6 +14,7 @@ import { parseGuestPath, textOf } from '../../../lib/guest-files/names.ts';
 import { copyPointFiles, listPointFiles, type FilesQuery } from '../../../lib/guest-files/point-files.ts';
 import { listVolumes } from '../../../lib/guest-files/volumes.ts';
 import { scriptPath } from '../../../lib/installation.ts';
+import { probeUncached } from '../../../lib/kvm/accelerator.ts';
 import { Repository } from '../../../lib/repository/repository.ts';
 import { mib, noise, sha256 } from '../../repository/fixtures.ts';
 import { buildDisks, large, manyCount, storeDisks } from '../../support/guest-disks.ts';
@@ -55,6 +56,13 @@ describeWith('single files', [...missingRoot(), ...missingPrograms('guestfish')]
     for (const { vm } of [linux, windows]) expect(await repository.listPins(vm)).toEqual([]);
   });
   afterAll(() => rmSync(folder, { recursive: true, force: true }));
+
+  it('uses KVM by default only where a test guest boots with it', async () => {
+    const { accelerator } = await probeUncached();
+    const commandLine = await withHelperGuest(query(windows, '/', { accelerator: undefined }),
+      async (fish) => readFileSync(`/proc/${await fish.call('get-pid')}/cmdline`, 'utf8'));
+    expect(/accel=(\w+)/.exec(commandLine)?.[1]).toBe(accelerator);
+  });
 
   it('replays the journals of ext4, XFS on striped LVM, and Btrfs, in a confined guest', () =>
     withHelperGuest(query(linux), async (fish) => {
@@ -135,7 +143,8 @@ describeWith('single files', [...missingRoot(), ...missingPrograms('guestfish')]
   it('leaves only a pin that expires when it is killed', async () => {
     const child = spawn(process.execPath, ['--input-type=module'], { stdio: ['pipe', 'inherit', 'inherit'] });
     child.stdin.end(`import { copyPointFiles } from '${scriptPath('lib/guest-files/point-files.ts')}';
-      import { Repository } from '${scriptPath('lib/repository/repository.ts')}';
+      import { probeUncached } from '../../../lib/kvm/accelerator.ts';
+import { Repository } from '${scriptPath('lib/repository/repository.ts')}';
       await copyPointFiles({ ...${JSON.stringify(query(windows))}, signal: new AbortController().signal,
         repository: new Repository(${JSON.stringify(access)}),
         onProgress: ({ step }) => step === 'mounting' && process.kill(process.pid, 'SIGKILL') }, '${output}');`);

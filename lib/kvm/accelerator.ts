@@ -11,7 +11,7 @@ import {
 } from 'node:fs';
 import { release, tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { cacheDirectory } from '../../lib/installation.ts';
+import { cacheDirectory } from '../installation.ts';
 
 /** The accelerator for this host, and the reason. */
 export interface AcceleratorReport {
@@ -23,6 +23,7 @@ export interface AcceleratorReport {
   readonly hasTimedOut?: boolean;
 }
 
+const defaultQemu = 'qemu-system-x86_64';
 /** Timeout of the probe guest. Under a working KVM it takes half a second. */
 const defaultTimeoutMs = 8_000;
 const timedOut = 'a guest of 9 instructions did not end';
@@ -67,17 +68,22 @@ function openNameless(data: Buffer): number {
 
 /** Boots the probe guest; resolves with null if it ran, else with the problem. */
 async function bootProbe(
-  accelerator: 'kvm' | 'tcg', qemu: string, timeoutMs: number,
+  accelerator: 'kvm' | 'tcg', qemu: string, timeoutMs: number, signal?: AbortSignal,
 ): Promise<string | null> {
   // Nothing of it outlasts us, even if we are killed: the image has no name any more when QEMU gets
   // it, and a QEMU that hangs has its own end.
-  const image = openNameless(bootSector());
+  let image: number;
+  try {
+    image = openNameless(bootSector());
+  } catch (error) {
+    return `the test guest's disk cannot be written: ${(error as Error).message}`;
+  }
   const child = spawn('timeout', [
     '--signal=KILL', String(timeoutMs / 1_000 + 1), qemu,
     '-accel', accelerator, '-machine', 'pc', '-m', '16M', '-nodefaults', '-no-user-config',
     '-display', 'none', '-drive', 'file=/dev/fd/3,format=raw,if=ide',
     '-device', 'isa-debug-exit,iobase=0x501,iosize=1',
-  ], { stdio: ['ignore', 'ignore', 'pipe', image] });
+  ], { stdio: ['ignore', 'ignore', 'pipe', image], signal });
   closeSync(image);
   let stderr = '';
   child.stderr?.on('data', (chunk: Buffer) => { stderr = `${stderr}${chunk}`.slice(-400); });
@@ -117,7 +123,12 @@ function readCache(key: string, nowMs: number): AcceleratorReport | null {
   }
 }
 
-async function probe(qemu: string, timeoutMs: number): Promise<AcceleratorReport> {
+/** Neither reads nor writes the cache. A cancelled probe reports tcg. */
+export async function probeUncached(
+  { qemu = defaultQemu, timeoutMs = defaultTimeoutMs, signal }: {
+    readonly qemu?: string; readonly timeoutMs?: number; readonly signal?: AbortSignal;
+  } = {},
+): Promise<AcceleratorReport> {
   try {
     accessSync('/dev/kvm', constants.R_OK | constants.W_OK);
   } catch {
@@ -134,7 +145,7 @@ async function probe(qemu: string, timeoutMs: number): Promise<AcceleratorReport
     return { accelerator: 'tcg', reason, probeMs: 0 };
   }
   const startedMs = performance.now();
-  const problem = await bootProbe('kvm', qemu, timeoutMs);
+  const problem = await bootProbe('kvm', qemu, timeoutMs, signal);
   const probeMs = Math.round(performance.now() - startedMs);
   return problem === null
     ? { accelerator: 'kvm', reason: `a guest booted under KVM in ${probeMs} ms`, probeMs }
@@ -147,14 +158,14 @@ async function probe(qemu: string, timeoutMs: number): Promise<AcceleratorReport
  * everywhere. `fresh` ignores the cache.
  */
 export async function probeAccelerator(
-  { qemu = 'qemu-system-x86_64', fresh = false, timeoutMs = defaultTimeoutMs }: {
+  { qemu = defaultQemu, fresh = false, timeoutMs = defaultTimeoutMs }: {
     readonly qemu?: string; readonly fresh?: boolean; readonly timeoutMs?: number;
   } = {},
 ): Promise<AcceleratorReport> {
   const key = `${release()} ${qemu}`;
   const cached = fresh ? null : readCache(key, Date.now());
   if (cached !== null) return cached;
-  const report = await probe(qemu, timeoutMs);
+  const report = await probeUncached({ qemu, timeoutMs });
   try {
     mkdirSync(dirname(cacheFile), { recursive: true });
     const cached: CachedReport = { key, atMs: Date.now(), report };
@@ -164,5 +175,5 @@ export async function probeAccelerator(
 }
 
 /** Boots the same guest under TCG: proves that QEMU and its firmware work at all. */
-export const proveEmulation = (qemu = 'qemu-system-x86_64'): Promise<string | null> =>
+export const proveEmulation = (qemu = defaultQemu): Promise<string | null> =>
   bootProbe('tcg', qemu, defaultTimeoutMs);
