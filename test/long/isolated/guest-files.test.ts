@@ -143,8 +143,7 @@ describeWith('single files', [...missingRoot(), ...missingPrograms('guestfish')]
   it('leaves only a pin that expires when it is killed', async () => {
     const child = spawn(process.execPath, ['--input-type=module'], { stdio: ['pipe', 'inherit', 'inherit'] });
     child.stdin.end(`import { copyPointFiles } from '${scriptPath('lib/guest-files/point-files.ts')}';
-      import { probeUncached } from '../../../lib/kvm/accelerator.ts';
-import { Repository } from '${scriptPath('lib/repository/repository.ts')}';
+      import { Repository } from '${scriptPath('lib/repository/repository.ts')}';
       await copyPointFiles({ ...${JSON.stringify(query(windows))}, signal: new AbortController().signal,
         repository: new Repository(${JSON.stringify(access)}),
         onProgress: ({ step }) => step === 'mounting' && process.kill(process.pid, 'SIGKILL') }, '${output}');`);
