@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { chmodSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statfsSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest';
 import { mib } from '../../contracts/units.ts';
 import { runCommand } from '../../lab/command.ts';
 import { startLibvirtHost, type LibvirtHost } from '../../lab/libvirt/host.ts';
@@ -49,7 +49,8 @@ describeWith("a domain's backup job", missingForLibvirt(), () => {
     chmodSync(dir, 0o755);
     mkdirSync(scratch = join(dir, 'libvirt/var/lib/libvirt'), { recursive: true });
     await runCommand(['mount', '-t', 'tmpfs', '-o', 'size=2G,mode=755', 'none', scratch]);
-    host = await startLibvirtHost({ dir, name: 'libvirt', usesOwnQemu: true });
+    host = await startLibvirtHost({ dir, name: 'libvirt', usesOwnQemu: true,
+      environment: { LIBVIRT_LOG_OUTPUTS: `2:file:${dir}/monitor.log`, LIBVIRT_LOG_FILTERS: '2:qemu.qemu_monitor 3:*' } });
     writeFileSync(join(dir, 'disk.raw'), Buffer.alloc(32 * mib, 1));
     writeFileSync(join(dir, 'domain.xml'), `<domain type='qemu'><name>a "b" &amp; c'd</name><uuid>${uuid}</uuid>
       <memory unit='MiB'>64</memory><os><type machine='pc'>hvm</type></os><devices><controller type='scsi' model='virtio-scsi'/>
@@ -62,6 +63,7 @@ describeWith("a domain's backup job", missingForLibvirt(), () => {
     const view = (await observeDomain(libvirt, uuid))!;
     [place, disk] = [{ libvirt, uuid, directory: dir, process: view.process! }, view.disks[0]!];
   });
+  beforeEach(({ onTestFailed }) => onTestFailed(async () => console.error((await qemuLog()).slice(-500))));
   afterAll(async () => {
     await host?.end();
     await runCommand(['umount', '--lazy', scratch]);
@@ -80,6 +82,17 @@ describeWith("a domain's backup job", missingForLibvirt(), () => {
     expect(ourFiles()).toEqual(files);
     for (const path of stale) expect(readdirSync(path)).toEqual(readdirSync(own).filter((name) => !files.includes(name)));
     expect(await job.close()).toBe('intact');
+  });
+
+  it('does not have QEMU format an image, because a query of the disks can crash it meanwhile', async () => {
+    expect(await (await openBackupJob(place, order())).close()).toBe('intact');
+    const sent = readFileSync(join(dir, 'monitor.log'), 'utf8').match(/"execute":"blockdev-(add|create)"/g);
+    expect(new Set(sent)).toEqual(new Set(['"execute":"blockdev-add"']));
+  });
+
+  it('does not blame free space when the domain has stopped', async () => {
+    const process = { ...place.process, directory: `${place.process.directory}-gone` };
+    await expect(openBackupJob({ ...place, process }, order())).rejects.toMatchObject({ code: 'libvirt/refused', detail: 'domain is not running' });
   });
 
   it('fails no look at the domain while it begins or ends', async () => {
@@ -216,6 +229,10 @@ describeWith("a domain's backup job", missingForLibvirt(), () => {
     await expect.poll(() => statusOf(host, name), { timeout: 60_000 }).toContain("async='backup'");
     await host.restart('KILL', () => signalQemu(host, name, 'CONT'));
     await begun;
+    const queryCount = () => readFileSync(join(dir, 'monitor.log'), 'utf8').split('"execute":"query-blockstats"').length;
+    const before = queryCount();
+    await expect(observeDomain(place.libvirt, uuid)).rejects.toMatchObject({ code: 'libvirt/job-stuck' });
+    expect(queryCount(), 'the disks are not queried while a job begins').toBe(before);
     expect(await clearStuckJob(host, name)).toBe(true);
     const { process, disks } = (await observeDomain(place.libvirt, uuid))!;
     const job = await openBackupJob({ ...place, process: process! }, { ...order(), disks: [{ disk: disks[0]! }] });

@@ -93,6 +93,19 @@ has_room() {
   (($(free_bytes) >= needed))
 }
 
+# If libvirt formats these files, a query of the domain's disks at that moment can crash QEMU.
+# The size is read last, because a file of the wrong size fails the job and can crash libvirtd.
+# QEMU's user owns the directory and could plant a link, so each file is new and used by handle.
+make_scratch() (
+  set -C; umask 077
+  for disk in "$@"; do
+    exec 8>"$home/novacron.${disk%:*}" && [ -f /dev/fd/8 ] && [ -O /dev/fd/8 ] &&
+      [ ! -s /dev/fd/8 ] && chown --reference="$home" /dev/fd/8 &&
+      [[ $(lv domblkinfo "$uuid" "${disk%:*}") =~ Capacity:\ +([0-9]+) ]] &&
+      qemu-img create -q -f qcow2 /dev/fd/8 "${BASH_REMATCH[1]}" || exit 1
+  done
+)
+
 # This creates no file and changes no content, so a link that QEMU's user has planted is harmless.
 # Some file systems cannot reserve space.
 reserve_scratch() {
@@ -114,9 +127,12 @@ hold_job() {
 }
 
 begin_job() {
-  has_room "$@" || { verdict=full; return 1; }
+  if ! has_room "$@"; then
+    [ -e "$home" ] && verdict=full || echo 'error: domain is not running' >&2
+    return 1
+  fi
   [ "$freezes" = yes ] && freeze
-  job=$(lv --quiet "$commands")
+  job=$(make_scratch "$@" && lv --quiet "$commands")
   if [ -n "$timer" ]; then
     kill "$timer" 2>/dev/null
     thaw && [[ $said =~ Thawed\ [1-9] ]] || echo 'unfrozen the guest did not stay frozen'

@@ -59,15 +59,15 @@ export const noRoom = ({ process }: JobPlace, advice = ''): CodedError =>
 const quoted = (text: string): string =>
   `'${text.replace(/[&<>'"]/g, (letter) => `&#${letter.charCodeAt(0)};`)}'`;
 
-/** libvirt makes the scratch files. Ours could miss a resize, and that error can crash libvirtd. */
+/** The script makes the scratch files, with the right owner. */
 const backupXml = ({ directory }: DomainProcess, { disks }: JobOrder): string =>
   `<domainbackup mode='pull'>
 <server transport='unix' socket=${quoted(`${directory}/novacron.sock`)}/>
 <disks>${disks.map(({ disk: { target }, since }) => `
 <disk name=${quoted(target)} backup='yes' type='file' ${since === undefined ? "backupmode='full'"
     : `backupmode='incremental' incremental='${since}' exportbitmap='${exportedBitmap}'`}>
-<driver type='qcow2'/><scratch file=${quoted(`${directory}/novacron.${target}`)}/>
-</disk>`).join('')}</disks></domainbackup>`;
+<driver type='qcow2'/><scratch file=${quoted(`${directory}/novacron.${target}`)}>
+<seclabel model='dac' relabel='no'/></scratch></disk>`).join('')}</disks></domainbackup>`;
 
 function startScript({ libvirt, uuid, directory, process }: JobPlace, words: readonly string[]) {
   const child = spawn('bash',
@@ -113,7 +113,7 @@ export async function openBackupJob(place: JobPlace, order: JobOrder): Promise<B
   const xmlPath = join(directory, 'backup.xml');
   await writeFile(xmlPath, backupXml(process, order));
   const commands = scriptOf([
-    ...order.around(['backup-begin', uuid, '--backupxml', xmlPath]),
+    ...order.around(['backup-begin', uuid, '--reuse-external', '--backupxml', xmlPath]),
     ['backup-dumpxml', uuid]]);
   const { said, close, begun } = startScript(place, [
     String(Math.ceil(order.msMax / 1_000)), order.freezes ? 'yes' : 'no', commands,

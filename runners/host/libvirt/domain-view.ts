@@ -151,13 +151,21 @@ const whileBackupBegins = {
   isTransient: (error: unknown): boolean => isRefusal(error, /backup job data missing/),
 };
 
-/** Null for an unknown domain. Failures: those of `virsh`, libvirt/job-stuck, input/invalid. */
-export async function observeDomain(libvirt: Libvirt, uuid: string): Promise<DomainView | null> {
-  const answers = await retryOnError(() => libvirt.script([
+async function ask(libvirt: Libvirt, uuid: string): Promise<string[]> {
+  const isOff = /domain is not running/;
+  // First and alone: `domstats` can crash QEMU while it formats the files of another tool's job.
+  await libvirt.script([['domjobinfo', uuid]], isOff);
+  return libvirt.script([
     ['domstate', uuid, '--reason'], ['dumpxml', uuid, '--security-info'],
     ['dumpxml', uuid, '--security-info', '--inactive'], ['domstats', uuid, '--block'],
     ['domjobinfo', uuid],
-  ], /domain is not running/), whileBackupBegins).catch((error: unknown) => {
+  ], isOff);
+}
+
+/** Null for an unknown domain. Failures: those of `virsh`, libvirt/job-stuck, input/invalid. */
+export async function observeDomain(libvirt: Libvirt, uuid: string): Promise<DomainView | null> {
+  const asked = retryOnError(() => ask(libvirt, uuid), whileBackupBegins);
+  const answers = await asked.catch((error: unknown) => {
     if (isRefusal(error, unknownDomain)) return null;
     if (!whileBackupBegins.isTransient(error)) throw error;
     throw new CodedError('libvirt/job-stuck', `for ${whileBackupBegins.timeoutMs / 1_000} s, `
