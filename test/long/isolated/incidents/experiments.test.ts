@@ -122,9 +122,9 @@ describeInLab('experiments', () => {
       expect(await run({ name: 'second', fault })).toMatchObject({ exitCode: 3, verdict: 'refused', failure: { detail: 'cache has the fault of the experiment loss' } });
     }
     expect(await diskIops()).toBe(10);
-    await stage.site.run('migrate', cache.name, '--to', 'h2');
+    await stage.site.run('migrate', cache.name, '--to', 'h2', '--watch');
     expect(await first).toMatchObject({ verdict: 'failed', failure: { detail: expect.stringContaining('cache has left h1') } });
-    await stage.site.run('migrate', cache.name, '--to', 'h1');
+    await stage.site.run('migrate', cache.name, '--to', 'h1', '--watch');
     await untilHealthy();
   });
 

@@ -265,6 +265,8 @@ describeWith('a domain of another site', missingForLab(), () => {
     expect(await main.run('grep -c "starting up libvirt" /var/log/libvirt/qemu/db.log')).toBe('1\n');
     expect(await salvaged(main)).toBe(true);
     await expect.poll(() => main.run("find /var/lib/libvirt -name 'novacron*'"), patiently).toBe('');
+    // The guard works without Temporal, which may still be starting.
+    await expect.poll(() => main.novacron('status'), patiently).toMatchObject({ ok: true });
     await succeed(standby, 'handover plan.json --grace 0');
     expect(await recover(main, 'db')).toMatchObject({ fencing: 'planned', libvirt: { uuid } });
     expect([await state(main), await holds(main, 1)]).toEqual(['running', true]);
