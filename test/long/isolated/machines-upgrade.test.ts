@@ -194,6 +194,8 @@ describeInLab('a cluster of release 0.2.0 under systemd', () => {
     await Promise.all(tier.machines.map((machine) => machine.reboot()));
     await client.close();
     client = await tier.outsideClient();
+    // A guest boots without Temporal, which may still be starting.
+    await expect.poll(() => h1.novacron('status'), patiently).toMatchObject({ ok: true });
     await migrate('h2');
     for (const machine of tier.machines) expect(await machine.failedUnits()).toEqual([]);
   });
