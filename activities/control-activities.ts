@@ -205,8 +205,13 @@ async function verifyMigration(
   step: StepInput,
 ): ReturnType<ControlActivities['verifyMigration']> {
   const { vm, migration, target } = step;
-  const entry = await steps.entry(vm);
+  let entry = await steps.entry(vm);
   if (step.far !== undefined) return verifyDeparture(entry, await ledger.migrationEnd(migration));
+  // Every caller has seen the start, so the target has declined it since. It does not come again.
+  if (entry.migration === migration && entry.phase === 'unsettled' && !hasStarted(entry)) {
+    await endMigration(steps, ledger, { ...step, reason: `${target} declined its start` });
+    entry = await steps.entry(vm);
+  }
   const { quiesced, ready } = entry;
   if (!isOpen(entry) || entry.migration !== migration) {
     const [end, given] = await Promise.all([
@@ -251,8 +256,10 @@ function refuseCloudMove(entry: VmEntry): VmEntry {
   throw new CodedError('vm/in-cloud', `${entry.cloudMove.migration} is open`);
 }
 
+type Dependencies = Pick<ControlDependencies, 'ledger' | 'isWorkflowRunning'>;
+
 /** Migration activities. */
-function migrationSteps({ ledger, isWorkflowRunning }: ControlDependencies): ControlActivities {
+export function migrationSteps({ ledger, isWorkflowRunning }: Dependencies): ControlActivities {
   const steps = new LedgerSteps(ledger);
   const open = async (entry: VmEntry): Promise<OpenMigration | null> =>
     isOpen(entry) && entry.migration !== null

@@ -369,7 +369,7 @@ export interface ControlActivities {
     readonly end: 'committed' | 'aborted' | 'reverted' | 'none';
     readonly failedOverTo?: HostName;
   }>;
-  /** Checks that Quiesced equals Ready and Started is recorded; returns the digest and epoch. */
+  /** Checks that Quiesced equals Ready, and returns the digest. A declined start is reverted. */
   verifyMigration(input: StepInput): Promise<{
     readonly digest: string;
     readonly epochAfter: number;

@@ -12,6 +12,7 @@ import { holdFiles } from '../../runners/host/fault-injection/hold-before-resume
 import { GuardView } from '../support/guard-view.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { completed, MoveStage, stageMsMax, until, type GuestWish } from '../support/move-stage.ts';
+import { moveToPostCopy } from '../support/post-copy-move.ts';
 
 describeInLab('the lease of a migration\'s source', () => {
   const holdDirectory = mkdtempSync(join(tmpdir(), 'novacron-source-lease-'));
@@ -71,6 +72,52 @@ describeInLab('the lease of a migration\'s source', () => {
     expect(await outcome).toMatchObject({ kind: 'failed', runsOn: source.name });
     expect((await guest.outside.awaitAnswer(60_000))?.bootId).toBe(before.status.bootId);
     expect(stage.process(`host-${source.name}`).log()).toMatch(new RegExp(`"vm":"${vm}","runState":"failed".*"adopting"`));
+    await guest.expectWhole(before);
+    await guest.discard();
+  });
+
+  it('ends without a runner, and the next runner reverts without a control worker', async () => {
+    const { guest, vm, before, source, sourceGuard, target, hold, outcome } =
+      await heldAfterCommit({ name: 'alone', octet: 136 });
+    const [runner, control] = [stage.process(`host-${source.name}`), stage.process('control')];
+    await Promise.all([runner.kill(), control.kill()]);
+    await sleep(timing.leaseTtlMs + 2_000);
+    expect((await sourceGuard.status()).leasePaused).toBe(true);
+    await stage.restart(runner);
+    process.kill(vmmPidIn(pathsOn({ lab: stage.lab, host: target, vm }).guardFile)!, 'SIGKILL');
+    rmSync(hold);
+
+    expect(await stage.untilOwned(vm, 60_000)).toMatchObject({ owner: source.name });
+    expect((await guest.outside.awaitAnswer(60_000))?.bootId).toBe(before.status.bootId);
+    await stage.restart(control);
+    expect(await outcome).toMatchObject({ kind: 'failed', runsOn: source.name });
+    await guest.expectWhole(before);
+    await guest.discard();
+  });
+
+  it.each([
+    { runner: 'first', octet: 137 },
+    { runner: 'next', octet: 138 },
+  ])('is renewed in post-copy by a revert of the $runner runner, without a control worker', async ({ runner, octet }) => {
+    const guest = await stage.guest({ name: runner, octet, failover: 'automatic' });
+    const { vm } = guest;
+    const { hold } = holdFiles(holdDirectory, vm);
+    writeFileSync(hold, '');
+    const { before, hosts: { source, target }, outcome } = await moveToPostCopy(guest);
+    const [host, control] = [stage.process(`host-${source.name}`), stage.process('control')];
+    await control.kill();
+    if (runner === 'next') {
+      await host.kill();
+      await stage.restart(host);
+      await until('the image is served', async () => host.log().includes('the frozen image is served again') || null, 30_000);
+    }
+    process.kill(vmmPidIn(pathsOn({ lab: stage.lab, host: target, vm }).guardFile)!, 'SIGKILL');
+    rmSync(hold);
+
+    const entry = await stage.untilOwned(vm, 90_000).finally(() => stage.restart(control));
+    expect(entry).toMatchObject({ owner: source.name });
+    expect(await outcome).toMatchObject({ kind: 'failed', runsOn: source.name });
+    expect((await guest.outside.awaitAnswer(60_000))?.bootId).toBe(before.status.bootId);
     await guest.expectWhole(before);
     await guest.discard();
   });

@@ -23,6 +23,10 @@ export function halfOfPostCopy(entry: VmEntry, host: HostName): 'source' | 'targ
   return entry.previous === host && entry.lastStarted === entry.epoch ? 'source' : null;
 }
 
+/** This host has handed the VM over, and the target has not started it or has declined. */
+export const isUnstartedSource = (entry: VmEntry | null, host: HostName): boolean =>
+  entry?.phase === 'unsettled' && entry.previous === host && entry.lastStarted < entry.epoch;
+
 /**
  * Whether a VM's files may be removed when a migration to this host is over. Not if the VM has
  * since started migrating onward: the source of an unsettled migration keeps its image, which may

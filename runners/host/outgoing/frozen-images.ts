@@ -14,7 +14,7 @@ import { isLeasePaused } from '../fencing/lease-keeper.ts';
 import type { HostContext } from '../host-context.ts';
 import { reportLostImage } from '../incoming/lost-image.ts';
 import { readEntry } from '../migration/ledger-steps.ts';
-import { halfOfPostCopy, ResumedSource } from '../migration/post-copy.ts';
+import { halfOfPostCopy, isUnstartedSource, ResumedSource } from '../migration/post-copy.ts';
 import { Route } from './route.ts';
 import type { VmMutex } from '../vm/vm-mutex.ts';
 import type { VmOperations } from '../vm/vm-operations.ts';
@@ -121,6 +121,9 @@ export class FrozenImages {
           await this.close(vm);
           await this.takeUp(entry);
         });
+      } else if (isUnstartedSource(entry, host)) {
+        // The target has declined. Reconciliation reverts only a VM without a session.
+        await this.#turns.take(vm, () => this.close(vm));
       } else if (isOver && idleMs >= timing.sessionUnattendedMsMax) {
         await this.#turns.take(vm, async () => {
           await this.close(vm);

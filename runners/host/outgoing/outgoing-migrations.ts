@@ -30,6 +30,7 @@ import { resolveEndpoint } from '../addresses.ts';
 import type { HostContext } from '../host-context.ts';
 import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
 import { MirrorSet } from '../migration/mirror/mirror-set.ts';
+import { isUnstartedSource } from '../migration/post-copy.ts';
 import { sourceWithFaultPoints } from '../fault-injection/ports-with-fault-points.ts';
 import { Route, type Comparisons } from './route.ts';
 import { SourceMigration } from '../migration/source/source-migration.ts';
@@ -260,9 +261,7 @@ export class OutgoingMigrations {
   /** It was handed over, and the start that the target had recorded is taken back. */
   async #isDeclined(vm: VmName): Promise<boolean> {
     const { world, host } = this.#context;
-    const entry = await readEntry(world, vm);
-    return entry?.phase === 'unsettled' && entry.previous === host
-      && entry.lastStarted < entry.epoch;
+    return isUnstartedSource(await readEntry(world, vm), host);
   }
 
   /** At runner exit: the next runner continues with the data already copied. */

@@ -10,7 +10,7 @@ import type { IncomingMigrations } from '../incoming/incoming-migrations.ts';
 import { clearLeftCheck } from '../incoming/leftover-check.ts';
 import { settleHere } from '../incoming/settle-here.ts';
 import { declineStart, proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
-import { halfOfPostCopy } from '../migration/post-copy.ts';
+import { halfOfPostCopy, isUnstartedSource } from '../migration/post-copy.ts';
 import type { OutgoingMigrations } from '../outgoing/outgoing-migrations.ts';
 import type { HostRecovery } from '../recovery/host-recovery.ts';
 import type { HostShutdown } from './host-shutdown.ts';
@@ -153,7 +153,9 @@ export class OwnershipReconciler {
   async #copyOf(entry: VmEntry, runState: VmRunState): Promise<LocalCopy> {
     const { host } = this.#context;
     const note = isArriving(entry, host) ? await this.#context.readNote(entry.vm) : null;
-    return { entry, host, runState, note };
+    const isFencedSource = runState === 'failed' && isUnstartedSource(entry, host)
+      && await this.#parts.vms.isFencedSource(entry.vm);
+    return { entry, host, runState, note, isFencedSource };
   }
 
   async #settleIdle(entry: VmEntry, runState: VmRunState): Promise<void> {

@@ -20,13 +20,15 @@ const shared = {
 } as const;
 const ofAdoption = { ...shared, target: hosts, arrival: both, quarantined: both };
 const ofIdle = { ...shared, wanted: both, quiesced: both, pagesMissing: both, migrating: both, late: both };
+const ofFenced = { ...ofIdle, runState: ['failed'], fenced: [true] } as const;
 
-type Axes = typeof ofAdoption & typeof ofIdle;
+type Axes = typeof ofAdoption & typeof ofIdle & Pick<typeof ofFenced, 'fenced'>;
 type Case = { readonly [Axis in keyof Axes]?: Axes[Axis][number] };
+type SomeAxes = { readonly [Axis in keyof Axes]?: readonly Axes[Axis][number][] };
 /** An axis that a row leaves out may have any value. A case that no row names is left alone. */
-type Row<Step> = readonly [Step, { readonly [Axis in keyof Axes]?: readonly Axes[Axis][number][] }];
+type Row<Step> = readonly [Step, SomeAxes];
 
-function casesOf(axes: Partial<Axes>): Case[] {
+function casesOf(axes: SomeAxes): Case[] {
   let cases: Case[] = [{}];
   for (const [axis, values] of Object.entries(axes)) {
     cases = cases.flatMap((one) => values.map((value) => ({ ...one, [axis]: value })));
@@ -35,7 +37,7 @@ function casesOf(axes: Partial<Axes>): Case[] {
 }
 
 const copyOf = (one: Case): LocalCopy => ({
-  host: hostName('here'), runState: one.runState, note: notes[one.note ?? 'none'],
+  host: hostName('here'), runState: one.runState, note: notes[one.note ?? 'none'], isFencedSource: one.fenced ?? false,
   entry: {
     phase: one.phase, owner: one.owner, previous: one.previous, target: one.target,
     epoch: 5, lastStarted: one.started ? 5 : 4, changedAtMs: 0,
@@ -46,7 +48,7 @@ const copyOf = (one: Case): LocalCopy => ({
 }) as unknown as LocalCopy;
 
 /** The first cases whose step is not that of exactly one row. */
-function deviations<Step>(axes: Partial<Axes>, table: readonly Row<Step>[], decide: (one: Case) => Step) {
+function deviations<Step>(axes: SomeAxes, table: readonly Row<Step>[], decide: (one: Case) => Step) {
   const rows = table.map(([step, when]) => ({ step, when: Object.entries<readonly unknown[]>(when) }));
   return casesOf(axes).flatMap((one) => {
     const matching = rows.filter(({ when }) => when.every(([axis, values]) => values.includes(one[axis as keyof Case])));
@@ -85,6 +87,7 @@ describe('a copy of a VM gets the step of the table', () => {
   it('when no session attends it', () => {
     const wanted = { phase: ['owned'], owner: ['here'], wanted: [true] } as const;
     const abandoned = { runState: ['paused'], migrating: [true], late: [true] } as const;
+    const unstarted = { ...abandoned, phase: ['unsettled'], previous: ['here'], started: [false] } as const;
     const table: Row<IdleStep>[] = [
       ['retire', { phase: ['owned'], owner: elsewhere }],
       ['start', { ...wanted, runState: ['paused'] }],
@@ -93,9 +96,11 @@ describe('a copy of a VM gets the step of the table', () => {
       ['serve-pages', { phase: ['unsettled'], owner: elsewhere, previous: ['here'], started: [true], pagesMissing: [true] }],
       ['resume-source', { ...abandoned, phase: ['preparing'], owner: ['here'], quiesced: [false] }],
       ['abort', { ...abandoned, phase: ['preparing'], owner: ['here'], quiesced: [true] }],
-      ['revert', { ...abandoned, phase: ['unsettled'], previous: ['here'], started: [false] }],
+      ['revert', unstarted],
+      ['revert', { ...unstarted, runState: ['failed'], fenced: [true] }],
     ];
     const decide = (one: Case) => idleStep(copyOf(one), timing.blackoutSelfDecisionMs + (one.late ? 1 : 0));
     expect(deviations(ofIdle, table, decide)).toEqual([]);
+    expect(deviations(ofFenced, table, decide)).toEqual([]);
   });
 });

@@ -6,7 +6,7 @@ import type { VmEntry } from '../../../contracts/ownership.ts';
 import type { VmRunState } from '../../../contracts/runner.ts';
 import type { VmIdentity } from '../../hypervisor/vm-directory.ts';
 import type { MigrationNote } from '../migration/ports.ts';
-import { halfOfPostCopy } from '../migration/post-copy.ts';
+import { halfOfPostCopy, isUnstartedSource } from '../migration/post-copy.ts';
 
 export interface LocalCopy {
   readonly entry: VmEntry;
@@ -14,6 +14,8 @@ export interface LocalCopy {
   readonly runState: VmRunState;
   /** This host's record of the migration. It counts only while the VM `isArriving`. */
   readonly note: MigrationNote | null;
+  /** The VMM does not respond because its lease ended while it held a switchover's image. */
+  readonly isFencedSource: boolean;
 }
 
 export type AdoptionStep =
@@ -56,7 +58,8 @@ export function adoptionStep({ entry, host, runState, note }: LocalCopy): Adopti
 }
 
 /** The step for a copy that no session attends. For one without a VMM see also `stoppedStep`. */
-export function idleStep({ entry, host, runState, note }: LocalCopy, wallMs: number): IdleStep {
+export function idleStep(copy: LocalCopy, wallMs: number): IdleStep {
+  const { entry, host, runState, note } = copy;
   const isPaused = runState === 'paused';
   const isUnstarted = entry.lastStarted < entry.epoch;
   if (entry.phase === 'owned') {
@@ -66,17 +69,21 @@ export function idleStep({ entry, host, runState, note }: LocalCopy, wallMs: num
     return entry.desired === 'running' && (isPaused || isFenced) ? 'start' : 'leave';
   }
   if (halfOfPostCopy(entry, host) === 'source') return 'serve-pages';
+  const hasTimedOut = wallMs - entry.changedAtMs > timing.blackoutSelfDecisionMs;
+  const isAbandoned = entry.migration !== null && hasTimedOut;
+  // Only a revert gives a fenced source a new lease. Any other silent VMM would boot cold after it.
+  const canResume = isPaused || copy.isFencedSource;
+  if (isAbandoned && canResume && isUnstartedSource(entry, host)) return 'revert';
   if (!isPaused) return 'leave';
   // No workflow of this site resumes a VM that came from another one.
   const isFromOtherSite = isArriving(entry, host) && entry.previous === null;
   if (isFromOtherSite && !isDamaged(note)) return 'resume-arrival';
-  const hasTimedOut = wallMs - entry.changedAtMs > timing.blackoutSelfDecisionMs;
-  if (entry.migration === null || !hasTimedOut) return 'leave';
+  if (!isAbandoned) return 'leave';
   if (entry.phase === 'preparing' && entry.owner === host) {
     // Without Quiesced no Commit is possible, so the source need not ask.
     return entry.quiesced === null ? 'resume-source' : 'abort';
   }
-  return entry.phase === 'unsettled' && entry.previous === host && isUnstarted ? 'revert' : 'leave';
+  return 'leave';
 }
 
 /**

@@ -135,15 +135,17 @@ export class VmOperations {
       const monitor = await hypervisor.monitor(vm);
       return this.#run(entry, identity.incarnation, identity.imageStamp, monitor);
     }
-    if (look.runState === 'failed' && await this.#isFencedSource(vm, identity.imageStamp)) {
+    if (look.runState === 'failed' && await this.isFencedSource(vm)) {
       return this.#run(entry, identity.incarnation, identity.imageStamp, null);
     }
     return this.startCold(entry);
   }
 
   /** Whether a switchover paused this image, and its lease then ended and silenced the VMM. */
-  async #isFencedSource(vm: VmName, imageStamp: number | null): Promise<boolean> {
-    const note = await this.#context.readNote(vm);
+  async isFencedSource(vm: VmName): Promise<boolean> {
+    const [note, { imageStamp }] = await Promise.all([
+      this.#context.readNote(vm), this.#context.hypervisor.identity(vm),
+    ]);
     return note?.side === 'source' && note.stage !== 'open' && note.epoch === imageStamp
       && await isLeasePaused(this.#context.hypervisor.paths(vm).guardSocket) === true;
   }

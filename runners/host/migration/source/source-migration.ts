@@ -458,7 +458,9 @@ export class SourceMigration {
     });
     const entry = await readEntry(world, vm);
     const targetIncarnation = message?.incarnation ?? entry?.startedBy ?? null;
-    if (targetIncarnation === null) throw new CodedError('internal', 'a start without incarnation');
+    if (targetIncarnation === null) {
+      throw new CodedError('migration/taken-back', 'the target declined its start');
+    }
     return {
       kind: 'handed-over', figures, record: facts.record, targetIncarnation,
       ...(awaitsSettle(entry, facts.record) && { confirmedAtMs: world.nowMs() }),
