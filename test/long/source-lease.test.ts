@@ -110,6 +110,9 @@ describeInLab('the lease of a migration\'s source', () => {
       await host.kill();
       await stage.restart(host);
       await until('the image is served', async () => host.log().includes('the frozen image is served again') || null, 30_000);
+    } else {
+      // The session waits a second for the target's message, and only then is in post-copy.
+      await sleep(2_500);
     }
     process.kill(vmmPidIn(pathsOn({ lab: stage.lab, host: target, vm }).guardFile)!, 'SIGKILL');
     rmSync(hold);

@@ -227,7 +227,7 @@ export class OutgoingMigrations {
         await this.#turns.take(vm, () => this.#close(vm));
         continue;
       }
-      if (move.phase === 'ended' && await this.#isDeclined(vm)) {
+      if ((move.phase === 'post-copy' || move.phase === 'ended') && await this.#isDeclined(vm)) {
         // Reconciliation of paused VMs asks the ledger to revert it.
         await this.#turns.take(vm, () => this.#close(vm));
         continue;

@@ -1,11 +1,14 @@
 import { pino } from 'pino';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { hostName, incarnation, vmName } from '../../../contracts/identity.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
+import { isLeasePaused } from '../fencing/lease-keeper.ts';
 import type { HostContext } from '../host-context.ts';
 import { isLastStarted } from './ownership-steps.ts';
 import { VmMutex } from './vm-mutex.ts';
 import { VmOperations } from './vm-operations.ts';
+
+vi.mock('../fencing/lease-keeper.ts', { spy: true });
 
 const [ours, other] = [incarnation('1'.repeat(32)), incarnation('2'.repeat(32))];
 
@@ -44,4 +47,14 @@ test('a VM that ran elsewhere boots here at once, whatever is left of it and ans
   } as unknown as HostContext, new VmMutex());
   expect(await vms.start(entry)).toMatchObject({ runState: 'running', epoch: 3 });
   expect(done).toEqual(['kill', 'raise', 'room', 'raise', 'stamp', 'lease', 'cont', 'network', 'noted']);
+});
+
+test.each([true, false])('a guard that misses one question about its lease is asked again: %s', async (answer) => {
+  vi.mocked(isLeasePaused).mockReset().mockResolvedValueOnce(null).mockResolvedValueOnce(answer);
+  const vms = new VmOperations({
+    readNote: async () => ({ side: 'source', stage: 'handed-over', epoch: 4 }),
+    hypervisor: { identity: async () => ({ imageStamp: 4 }), paths: () => ({ guardSocket: '/nonexistent' }) },
+  } as unknown as HostContext, new VmMutex());
+  expect(await vms.isFencedSource(vmName('web'))).toBe(answer);
+  expect(isLeasePaused).toHaveBeenCalledTimes(2);
 });

@@ -15,6 +15,7 @@ import { localDisks, type VmRunState } from '../../../contracts/runner.ts';
 import type {
   CreatedFiles, LifecycleHostActivities, Stopped, VmStep,
 } from '../../../contracts/vm-lifecycle.ts';
+import { pollUntil } from '../../../lib/poll.ts';
 import { withdrawPermit } from '../../edge/boot-permit.ts';
 import { disconnectedPath } from '../../hypervisor/disk/restore-record.ts';
 import type { Heir } from '../../hypervisor/hypervisor.ts';
@@ -29,6 +30,9 @@ import { removalStep, type RemovalStep } from './removal.ts';
 import { VmCreations } from './vm-creations.ts';
 import { followEdits } from './vm-edits.ts';
 import type { VmMutex } from './vm-mutex.ts';
+
+/** A fenced image boots cold if its guard does not vouch for it, so one slow reply is forgiven. */
+const guardSilenceMsMax = 10_000;
 
 type Step<Name extends keyof LifecycleHostActivities> = Parameters<
   LifecycleHostActivities[Name]
@@ -146,8 +150,13 @@ export class VmOperations {
     const [note, { imageStamp }] = await Promise.all([
       this.#context.readNote(vm), this.#context.hypervisor.identity(vm),
     ]);
-    return note?.side === 'source' && note.stage !== 'open' && note.epoch === imageStamp
-      && await isLeasePaused(this.#context.hypervisor.paths(vm).guardSocket) === true;
+    if (note?.side !== 'source' || note.stage === 'open' || note.epoch !== imageStamp) return false;
+    const { guardSocket } = this.#context.hypervisor.paths(vm);
+    const answer = await pollUntil(async () => {
+      const isPaused = await isLeasePaused(guardSocket);
+      return isPaused === null ? null : { isPaused };
+    }, { timeoutMs: guardSilenceMsMax });
+    return answer?.isPaused ?? false;
   }
 
   /** Runs the paused image of `entry`, last run under `imageStamp`. Failure: ownership/refused. */
