@@ -21,6 +21,9 @@ export class NftSilence extends CodedError {
   }
 }
 
+const sessionClosed = (): CodedError =>
+  new CodedError('host/network', 'the nft session was closed');
+
 interface Waiting {
   readonly mark: string;
   readonly resolve: (complaint: string) => void;
@@ -28,7 +31,7 @@ interface Waiting {
   readonly timer: NodeJS.Timeout;
 }
 
-/** One `nft -i`; started at the first command and again after it ended. */
+/** One `nft -i`; started at the first command and again after it ended, until it is closed. */
 export class NftSession {
   readonly #argv: readonly string[];
   #child: ChildProcessWithoutNullStreams | null = null;
@@ -36,6 +39,7 @@ export class NftSession {
   #text = '';
   #count = 0;
   #hasAnswered = false;
+  #isClosed = false;
 
   constructor(nftCommand: readonly string[]) {
     this.#argv = [...nftCommand, '-i'];
@@ -48,6 +52,7 @@ export class NftSession {
   async apply(statements: readonly string[]): Promise<void> {
     const line = statements.join('; ');
     if (/[\r\n]/.test(line)) throw new CodedError('internal', 'a line break in an nft command');
+    if (this.#isClosed) throw sessionClosed();
     const complaint = await this.#ask(line);
     if (complaint !== '') throw new CodedError('host/network', `nft: ${complaint.slice(0, 300)}`);
   }
@@ -124,6 +129,7 @@ export class NftSession {
 
   /** Ends the child; rules stay as they are. */
   close(): void {
-    this.#lose(new CodedError('host/network', 'the nft session was closed'));
+    this.#isClosed = true;
+    this.#lose(sessionClosed());
   }
 }

@@ -3,6 +3,7 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { MonitorProcess } from './monitor-process.ts';
 import { endsTransaction, isOverflow } from './nft-changes.ts';
@@ -135,6 +136,14 @@ describe.skipIf(lacking !== null)('NIC gate', () => {
     await repaired(gate, () => nft('flush table bridge novacron'));
     await gate.shut(nic);
   }, 60_000);
+
+  test('leaves no process when it is closed in the middle of a repair', async () => {
+    const gate = await NicGate.open({ tapPrefix: 'nv', enter });
+    await sleep(0);
+    gate.close();
+    await sleep(500);
+    await vi.waitFor(() => expect(nftPids()).toEqual([]), patiently);
+  }, 30_000);
 
   test('a monitor that is replaced again and again reports each transaction once', async () => {
     const gate = await watchingGate();
