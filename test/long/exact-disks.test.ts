@@ -34,6 +34,13 @@ function readBlock(path: string, block: number): Buffer {
   return bytes;
 }
 
+/**
+ * The witness's pattern has few zeros, and the file system's own blocks have many. Those would not
+ * do for a fault: an idle guest still appends to its journal, and a written block is not compared.
+ */
+const isWitnessData = (bytes: Buffer): boolean =>
+  bytes[0] !== 0 && bytes.filter((byte) => byte === 0).length < blockBytes / 16;
+
 describeInLab('the check of disks that arrived', () => {
   const holdDirectory = mkdtempSync(join(tmpdir(), 'novacron-disks-'));
   let stage: MoveStage;
@@ -116,7 +123,7 @@ describeInLab('the check of disks that arrived', () => {
       await guest.outside.witness({ op: 'set', diskRateBytesPerSecond: 0 });
       const path = imageOn(await guest.host(), guest);
       const blocks = Array.from({ length: diskBytes / blockBytes }, (_, index) => index);
-      block = blocks.findLast((index) => readBlock(path, index)[0] !== 0) ?? 0;
+      block = blocks.find((index) => isWitnessData(readBlock(path, index))) ?? 0;
       expect(block).toBeGreaterThan(0);
       plant({});
     }, stageMsMax);
