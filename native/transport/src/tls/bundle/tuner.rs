@@ -15,6 +15,10 @@ const CHANGED_PART: f64 = 0.9;
 /// A second connection has to carry nearly as much as the first. A smaller gain may be what it
 /// takes away from others on a full link: a third beside one equal job, 0.6 beside three.
 const SECOND_GAIN_MIN: f64 = 1.8;
+/// One trial measures a gain of 2 as anything from 1.8 to 2.1, and a miss leaves the lane with one
+/// connection for a whole rest. From this gain on, the trial is repeated and the mean decides.
+const SECOND_GAIN_NEAR: f64 = 1.5;
+const SECOND_TRIALS_MAX: usize = 3;
 /// Any other change has to gain more than rates wobble.
 const GAIN_MIN: f64 = 1.1;
 /// Connections need some round trips to find their rate, which is then measured over others.
@@ -79,6 +83,13 @@ enum Change {
     Narrower,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    Keep,
+    Repeat,
+    Reject,
+}
+
 #[derive(Clone, Copy, Debug)]
 struct Setting {
     width: usize,
@@ -100,6 +111,8 @@ pub(super) struct Tuner {
     trial: Option<(Change, Setting)>,
     /// Bytes a second before the last trial.
     before: f64,
+    /// Of the trials of a second connection that have not led to a decision yet.
+    second_gains: Vec<f64>,
     window: Window,
     /// By `Change`.
     backoffs: [Backoff; 3],
@@ -113,6 +126,7 @@ impl Tuner {
             setting: Setting { width, is_swapped: false },
             trial: None,
             before: 0.0,
+            second_gains: Vec::new(),
             window: Window::default(),
             backoffs: [Duration::ZERO, Duration::ZERO, REST].map(|due| Backoff { due, rest: REST }),
         }
@@ -167,14 +181,19 @@ impl Tuner {
 
     fn judge(&mut self, mut rate: f64, is_held_up: bool, sample: Sample) {
         if let Some((change, before)) = self.trial.take() {
-            let needed = match change {
-                Change::Narrower => NARROWER_PART_MIN,
-                Change::Wider if before.width == 1 => SECOND_GAIN_MIN,
-                Change::Wider | Change::Swap => GAIN_MIN,
+            let gain = rate / self.before;
+            let verdict = match change {
+                Change::Wider if before.width == 1 => self.judge_second(gain),
+                Change::Wider | Change::Swap if gain >= GAIN_MIN => Verdict::Keep,
+                Change::Narrower if gain >= NARROWER_PART_MIN => Verdict::Keep,
+                _ => Verdict::Reject,
             };
-            if rate < self.before * needed {
+            if verdict == Verdict::Reject {
+                self.back_off(change, sample.at);
+            }
+            if verdict != Verdict::Keep {
                 self.setting = before;
-                return self.back_off(change, sample.at);
+                return;
             }
             let opposite = match change {
                 Change::Swap => Change::Swap,
@@ -194,6 +213,20 @@ impl Tuner {
             self.back_off(Change::Narrower, sample.at);
         } else {
             self.begin_trial(rate, sample);
+        }
+    }
+
+    fn judge_second(&mut self, gain: f64) -> Verdict {
+        let mut gains = std::mem::take(&mut self.second_gains);
+        gains.push(gain);
+        let mean = gains.iter().sum::<f64>() / gains.len() as f64;
+        if mean >= SECOND_GAIN_MIN {
+            Verdict::Keep
+        } else if mean >= SECOND_GAIN_NEAR && gains.len() < SECOND_TRIALS_MAX {
+            self.second_gains = gains;
+            Verdict::Repeat
+        } else {
+            Verdict::Reject
         }
     }
 
@@ -336,6 +369,40 @@ mod tests {
             jobs.push(Job::near());
             play(&mut jobs, LINK, 20);
             assert!(jobs.iter().all(|job| job.width() == 1), "beside {others}");
+        }
+    }
+
+    /// How many trials of a second connection run in 25 s if they gain `gains` in turn, and whether
+    /// it is kept.
+    fn try_second(gains: &[f64]) -> (usize, bool) {
+        let (mut job, mut trials, mut width) = (Job::near(), 0, 1);
+        job.sample.width_max = 2;
+        for _ in 0..100 {
+            trials += usize::from(job.width() > width);
+            width = job.width();
+            job.carry(LINK / 8.0 * if width > 1 { gains[trials - 1] } else { 1.0 });
+        }
+        (trials, job.tuner.finding() == Some(PathKind::FlowLimited))
+    }
+
+    #[test]
+    fn a_second_connection_that_nearly_pays_is_tried_again_at_once() {
+        for gains in [&[1.799, 1.9][..], &[1.55, 1.95, 1.95]] {
+            assert_eq!(try_second(gains), (gains.len(), true), "with gains of {gains:?}");
+        }
+    }
+
+    #[test]
+    fn one_lucky_repetition_does_not_keep_a_second_connection() {
+        for gains in [[1.6, 1.6, 1.6], [1.6, 1.9, 1.6], [1.6, 1.6, 2.0]] {
+            assert_eq!(try_second(&gains), (3, false), "with gains of {gains:?}");
+        }
+    }
+
+    #[test]
+    fn a_second_connection_that_clearly_does_not_pay_is_not_tried_again_soon() {
+        for gains in [&[1.0][..], &[1.34], &[1.7, 1.0]] {
+            assert_eq!(try_second(gains), (gains.len(), false), "with gains of {gains:?}");
         }
     }
 
