@@ -12,6 +12,7 @@ import { stageMsMax } from '../support/move-stage.ts';
 
 const cells: readonly (readonly [SiteCell, string])[] = [
   [{ phase: 'target/commit/after', victim: 'target-voice', fault: 'sigkill' }, 'completed'],
+  [{ phase: 'target/commit/after', victim: 'target-runner', fault: 'sigkill' }, 'completed'],
   [{ phase: 'lease-end', victim: 'other-voice', fault: 'sigkill' }, 'stayed'],
   [{ phase: 'failover-starting', victim: 'target-ledger', fault: 'sigkill' }, 'booted-anew'],
 ];

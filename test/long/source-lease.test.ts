@@ -1,4 +1,4 @@
-/** The source of a VM with automatic failover, once a lease's time has passed since the commit. */
+/** Both copies of a VM with automatic failover, once a lease's time has passed since the commit. */
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -14,7 +14,7 @@ import { describeInLab } from '../support/lab-needs.ts';
 import { completed, MoveStage, stageMsMax, until, type GuestWish } from '../support/move-stage.ts';
 import { moveToPostCopy } from '../support/post-copy-move.ts';
 
-describeInLab('the lease of a migration\'s source', () => {
+describeInLab('a lease in a migration', () => {
   const holdDirectory = mkdtempSync(join(tmpdir(), 'novacron-source-lease-'));
   let stage: MoveStage;
 
@@ -52,6 +52,25 @@ describeInLab('the lease of a migration\'s source', () => {
     await guest.discard();
   });
 
+  it('ends on the target before the first instruction, and the VM starts when a renewal comes only after its adoption', async () => {
+    const { guest, vm, before, target, hold, outcome } = await heldAfterCommit({
+      name: 'late', octet: 139, disk: { format: 'raw', sizeBytes: 64 * mib, sourceImage: null } });
+    const [runner, guard] = [stage.process(`host-${target.name}`), new GuardView({ lab: stage.lab, host: target, vm })];
+    await runner.kill();
+    rmSync(hold);
+    await sleep(timing.leaseTtlMs + 2_000);
+    expect((await guard.status()).leasePaused).toBe(true);
+    const { guardPid } = await guard.processes();
+    process.kill(guardPid, 'SIGSTOP');
+    await stage.restart(runner).finally(() => process.kill(guardPid, 'SIGCONT'));
+
+    expect(stage.process(`host-${target.name}`).log()).toMatch(new RegExp(`"vm":"${vm}","runState":"failed".*"adopting"`));
+    expect((await guest.outside.awaitAnswer(60_000))?.bootId).toBe(before.status.bootId);
+    await completed(outcome);
+    await guest.expectAt(target, before, 1);
+    await guest.discard();
+  });
+
   it.each([
     { first: 'revert', octet: 133 },
     { first: 'runner', octet: 134 },
@@ -70,6 +89,7 @@ describeInLab('the lease of a migration\'s source', () => {
     }
 
     expect(await outcome).toMatchObject({ kind: 'failed', runsOn: source.name });
+    expect((await sourceGuard.status()).leasePaused, 'when the migration says that it runs').toBe(false);
     expect((await guest.outside.awaitAnswer(60_000))?.bootId).toBe(before.status.bootId);
     expect(stage.process(`host-${source.name}`).log()).toMatch(new RegExp(`"vm":"${vm}","runState":"failed".*"adopting"`));
     await guest.expectWhole(before);

@@ -36,7 +36,7 @@ import { injectedDelayMs, injectedFault } from '../fault-injection/injected-faul
 import { preflight } from './preflight.ts';
 import { settleAlone } from './settle-here.ts';
 import type { Arrival } from './settle-here.ts';
-import { damageOf, sinceStart } from './since-start.ts';
+import { damageOf, lookAtArrival, sinceStart } from './since-start.ts';
 import { requireSameVm, withIsolationOf } from './source-claims.ts';
 import type { VmMutex } from '../vm/vm-mutex.ts';
 import { targetVmm } from '../vm/vm-ports.ts';
@@ -268,10 +268,12 @@ export class IncomingMigrations {
     const since = await sinceStart(this.#context, input);
     if (since !== null) return since;
     const entry = await this.#vms.ownEntry(input.vm);
-    const { runState } = await this.#context.hypervisor.look(input.vm);
+    const { runState, mayResume } = await lookAtArrival(this.#context, entry);
     const damage = await damageOf(this.#context, input.vm);
     if (entry.ready === null || (damage === null && runState !== 'running')) {
-      throw new CodedError('vm/not-running', `${input.vm} is ${runState} on ${entry.owner}`);
+      const state = `${input.vm} is ${runState} on ${entry.owner}`;
+      throw mayResume ? new CodedError('migration/not-here', `${state}, and waits to be resumed`)
+        : new CodedError('vm/not-running', state);
     }
     const exactness = damage
       ?? plainReport('unverified', 'the runner of the target was replaced before it was compared');

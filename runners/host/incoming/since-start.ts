@@ -9,6 +9,8 @@ import type { FailureCode } from '../../../contracts/failures.ts';
 import type { HostName, VmName } from '../../../contracts/identity.ts';
 import type { HostActivities, StepInput } from '../../../contracts/migration.ts';
 import type { VmEntry } from '../../../contracts/ownership.ts';
+import type { VmRunState } from '../../../contracts/runner.ts';
+import { isLeasePaused } from '../fencing/lease-keeper.ts';
 import type { HostContext } from '../host-context.ts';
 import { readEntry } from '../migration/ledger-steps.ts';
 
@@ -39,6 +41,20 @@ export async function damageOf(
 ): Promise<VerificationReport | null> {
   const note = await context.readNote(vm);
   return note?.stage === 'damaged' ? note.exactness ?? null : null;
+}
+
+/** `mayResume`: its migration is open, and the sweep or a renewal of its lease ends its pause. */
+export async function lookAtArrival(
+  { hypervisor }: Pick<HostContext, 'hypervisor'>, { vm, phase }: VmEntry,
+): Promise<{ readonly runState: VmRunState; readonly mayResume: boolean }> {
+  if (phase !== 'unsettled') return { ...await hypervisor.look(vm), mayResume: false };
+  const mayBeFenced = async (): Promise<boolean> =>
+    await isLeasePaused(hypervisor.paths(vm).guardSocket) !== false;
+  // A silent VMM takes seconds to look at, in which its lease may end or return.
+  const wasFenced = await mayBeFenced();
+  const { runState } = await hypervisor.look(vm);
+  const isFenced = runState === 'failed' && (wasFenced || await mayBeFenced());
+  return { runState, mayResume: runState === 'paused' || isFenced };
 }
 
 /**

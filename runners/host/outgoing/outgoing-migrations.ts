@@ -193,7 +193,10 @@ export class OutgoingMigrations {
       await this.#close(input.vm);
       if (entry.owner !== this.#context.host) return this.#vms.retire(input.vm);
       const { runState } = await this.#context.hypervisor.look(input.vm);
-      if (runState === 'paused' && entry.desired === 'running') await this.#vms.start(entry);
+      // Any other silent VMM could boot cold. Without a revert, a renewal wakes it.
+      const canResume = runState === 'paused' || (runState === 'failed'
+        && entry.lastStarted < entry.epoch && await this.#vms.isFencedSource(input.vm));
+      if (canResume && entry.desired === 'running') await this.#vms.start(entry);
     });
   }
 

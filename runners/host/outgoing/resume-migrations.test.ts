@@ -1,18 +1,22 @@
 /** What a runner that has just started does with the post-copy of the one before it. */
 import { pino } from 'pino';
-import { beforeEach, describe, expect, it } from 'vitest';
+import { beforeEach, describe, expect, it, vi } from 'vitest';
 import { CodedError } from '../../../contracts/failures.ts';
 import { hostName, incarnation, migrationId, requestId, vmName } from '../../../contracts/identity.ts';
 import type { HostName } from '../../../contracts/identity.ts';
 import type { StepInput } from '../../../contracts/migration.ts';
 import type { TransferRecord, VmEntry } from '../../../contracts/ownership.ts';
+import type { VmRunState } from '../../../contracts/runner.ts';
 import type { FrozenRecord, SourceOptions, TargetOptions } from '../../data-plane/sessions.ts';
+import { isLeasePaused } from '../fencing/lease-keeper.ts';
 import type { HostContext } from '../host-context.ts';
 import type { MigrationNote } from '../migration/ports.ts';
 import { OutgoingMigrations, outlastsOutage, unattendedStep } from './outgoing-migrations.ts';
 import { IncomingMigrations } from '../incoming/incoming-migrations.ts';
 import { VmMutex } from '../vm/vm-mutex.ts';
 import { VmOperations } from '../vm/vm-operations.ts';
+
+vi.mock('../fencing/lease-keeper.ts', { spy: true });
 
 const [h1, h2, vm] = [hostName('h1'), hostName('h2'), vmName('web')];
 const migration = migrationId(vm, requestId('r1'));
@@ -39,6 +43,8 @@ class Stand {
     options: SourceOptions; record: FrozenRecord; served: PromiseWithResolvers<{ digest: string }>;
     failure: { code: string; detail: string } | null; closed: boolean;
   }[] = [];
+  runState: VmRunState;
+  readonly vms: VmOperations;
   canResume = true;
   missingPages = 3;
   nowMs = 0;
@@ -49,15 +55,15 @@ class Stand {
   readonly moves: { readonly sources: OutgoingMigrations; readonly targets: IncomingMigrations };
 
   constructor(host: HostName) {
+    // A VMM whose vCPUs wait for pages does not answer.
+    this.runState = host === h1 ? 'paused' : 'failed';
     const context = {
       host, config: { tls: {} }, switchedOff: () => [], revoked: { revokedSerials: () => [] },
       log: pino({ level: 'silent' }),
       hypervisor: {
         identity: async () => ({
-          memoryPath: this.memoryPath, uid: 7, incarnation: started.startedBy }),
-        // A VMM whose vCPUs wait for pages does not answer.
-        look: async () => host === h1
-          ? { runState: 'paused', vmmPid: 99 } : { runState: 'failed', vmmPid: null },
+          memoryPath: this.memoryPath, uid: 7, incarnation: started.startedBy, imageStamp: 4 }),
+        look: async () => ({ runState: this.runState, vmmPid: host === h1 ? 99 : null }),
         vmmPid: async () => 99,
         spec: async () => ({ memoryBytes: 4096, disks: [] }),
         paths: () => ({ directory: '/nonexistent', incomingSocket: '/r/in', runDirectory: '/r' }),
@@ -82,7 +88,7 @@ class Stand {
       },
     } as unknown as HostContext;
     const turns = new VmMutex();
-    const vms = new VmOperations(context, turns);
+    const vms = this.vms = new VmOperations(context, turns);
     this.moves = {
       sources: new OutgoingMigrations(context, turns, vms), targets: new IncomingMigrations(context, turns, vms),
     };
@@ -116,6 +122,8 @@ class Stand {
     };
   }
 }
+
+beforeEach(() => { vi.mocked(isLeasePaused).mockReset(); });
 
 describe('a restarted target of a post-copy', () => {
   let stand: Stand;
@@ -169,6 +177,24 @@ describe('a restarted target of a post-copy', () => {
     expect(stand.killed).toBe(0);
     expect(stand.moves.targets.greet(hello, h1)).toMatchObject({ code: 'vm/memory-lost' });
     expect(stand.killed).toBe(1);
+  });
+});
+
+describe('a restarted target that has all pages', () => {
+  it.each<[VmEntry['phase'], VmRunState, (boolean | null)[], string]>([
+    ['unsettled', 'paused', [false], 'migration/not-here'],
+    ['unsettled', 'failed', [true, false], 'migration/not-here'],
+    ['unsettled', 'failed', [false, true], 'migration/not-here'],
+    ['unsettled', 'failed', [null, null], 'migration/not-here'],
+    ['unsettled', 'failed', [false, false], 'vm/not-running'],
+    ['owned', 'paused', [false], 'vm/not-running'],
+    ['owned', 'failed', [true, true], 'vm/not-running'],
+  ])('is %s and %s, its guard says %j about a lease pause: %s', async (phase, runState, answers, code) => {
+    const stand = new Stand(h2);
+    stand.entry = { ...started, phase, ready: { ...record, missingPageCount: 0 } };
+    stand.runState = runState;
+    vi.mocked(isLeasePaused).mockImplementation(async () => answers.shift() ?? null);
+    await expect(stand.moves.targets.verify(step)).rejects.toMatchObject({ code });
   });
 });
 
@@ -243,6 +269,17 @@ describe('a restarted source of a post-copy', () => {
     stand.entry = { ...started, ...changes };
     await stand.moves.sources.abort(step);
     expect(stand.removed).toBe(removed);
+  });
+
+  it.each([
+    [true, 6, 1], [false, 6, 0], [true, 4, 0],
+  ])('starts a silent VMM only if its lease has stopped it (%s) and a revert has raised the epoch (%d)', async (isPaused, epoch, count) => {
+    stand.entry = { ...started, phase: 'owned', epoch, lastStarted: 4, owner: h1 };
+    stand.runState = 'failed';
+    vi.mocked(isLeasePaused).mockResolvedValue(isPaused);
+    const start = vi.spyOn(stand.vms, 'start').mockResolvedValue({ runState: 'running', incarnation: started.startedBy!, epoch });
+    await stand.moves.sources.abort(step);
+    expect(start).toHaveBeenCalledTimes(count);
   });
 
   it('touches nothing without a note, or while the VM may come back', async () => {

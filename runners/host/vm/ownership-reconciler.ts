@@ -195,6 +195,8 @@ export class OwnershipReconciler {
   async #resumeArrival(entry: VmEntry): Promise<void> {
     const { incarnation } = await this.#context.hypervisor.identity(entry.vm);
     if (incarnation === null || incarnation !== entry.startedBy) return;
+    // An adoption leaves this undone if the VMM is silent.
+    await clearLeftCheck(this.#context, entry.vm);
     await this.#parts.vms.runImage(entry, entry.epoch);
     await this.#settleArrival(entry);
   }

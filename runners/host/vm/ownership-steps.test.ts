@@ -92,7 +92,7 @@ describe('a copy of a VM gets the step of the table', () => {
       ['retire', { phase: ['owned'], owner: elsewhere }],
       ['start', { ...wanted, runState: ['paused'] }],
       ['start', { ...wanted, runState: ['failed'], started: [false] }],
-      ['resume-arrival', { ...arriving, previous: [null], runState: ['paused'], note: undamaged }],
+      ['resume-arrival', { ...arriving, runState: ['paused'], note: undamaged, started: [true], pagesMissing: [false] }],
       ['serve-pages', { phase: ['unsettled'], owner: elsewhere, previous: ['here'], started: [true], pagesMissing: [true] }],
       ['resume-source', { ...abandoned, phase: ['preparing'], owner: ['here'], quiesced: [false] }],
       ['abort', { ...abandoned, phase: ['preparing'], owner: ['here'], quiesced: [true] }],

@@ -75,9 +75,9 @@ export function idleStep(copy: LocalCopy, wallMs: number): IdleStep {
   const canResume = isPaused || copy.isFencedSource;
   if (isAbandoned && canResume && isUnstartedSource(entry, host)) return 'revert';
   if (!isPaused) return 'leave';
-  // No workflow of this site resumes a VM that came from another one.
-  const isFromOtherSite = isArriving(entry, host) && entry.previous === null;
-  if (isFromOtherSite && !isDamaged(note)) return 'resume-arrival';
+  // Its adoption has failed, or found the VMM silent. A post-copy needs its session first.
+  const isWhole = isArriving(entry, host) && halfOfPostCopy(entry, host) === null;
+  if (isWhole && !isUnstarted && !isDamaged(note)) return 'resume-arrival';
   if (!isAbandoned) return 'leave';
   if (entry.phase === 'preparing' && entry.owner === host) {
     // Without Quiesced no Commit is possible, so the source need not ask.
