@@ -62,8 +62,10 @@ export function verdictOf(record: ReleaseRecord): string {
 const asText = (text: string): string =>
   text.replaceAll(/[\\|<[\]*_`]/g, '\\$&').replaceAll(/\s+/g, ' ');
 
-const table = (headings: readonly string[], rows: readonly string[][]): string =>
-  (rows.length === 0 ? 'There are none.' : [headings, headings.map(() => '---'), ...rows]
+const table = (
+  headings: readonly string[], rows: readonly string[][], ifEmpty = 'There are none.',
+): string =>
+  (rows.length === 0 ? ifEmpty : [headings, headings.map(() => '---'), ...rows]
     .map((row) => `| ${row.map(asText).join(' | ')} |`).join('\n'));
 
 function recordPage(record: ReleaseRecord | null): string {
@@ -78,13 +80,15 @@ function recordPage(record: ReleaseRecord | null): string {
       + '[The record](release.json) has the commands and figures.',
     table(groupHeadings, groupRows(record)),
     '## Coverage figures',
-    table(['language', 'lines', 'covered'], coverageRows(record)),
+    table(['language', 'lines', 'covered'], coverageRows(record),
+      'The coverage of this source has not been measured.'),
     'See [what is counted](../testing/coverage.md#what-is-counted).',
     '## Failures',
     table(['step', 'commit', 'problem', 'cause'], record.failures.map(
       ({ step, commit, problem, cause }) => [step, commit, problem, cause ?? 'Not known.'])),
     '## Skipped tests',
-    table(['step', 'reason'], skipRows(record)),
+    'This list covers only the steps that have run on this source, and not those that are due.',
+    table(['step', 'reason'], skipRows(record), 'They skipped no test.'),
   ].join('\n\n')}\n`;
 }
 

@@ -73,6 +73,14 @@ it('voids by a changed test only the steps that load it, and repeats those last'
   expect(states()).toBe('due due due due');
 });
 
+it('repeats the steps with the oldest results first, unless they are named one by one', async () => {
+  const steps = ['g/a', 'g/b', 'g/c'].map(step);
+  await run(steps, { only: ['g/c', 'g/a', 'g/b'] });
+  write('changed.ts', '');
+  await run(steps, { only: ['g/b', 'g'] });
+  expect(read('build/ran')).toBe('g/c\ng/a\ng/b\ng/b\ng/c\ng/a\n');
+});
+
 it('proves no source that has gained a test during the run', async () => {
   const listSteps = () => [step('gate'), ...releaseSteps(root).filter(({ name }) => name === 'long/new')];
   await run([], { listSteps, tell: () => write('test/long/new.test.ts', '') });
@@ -167,8 +175,11 @@ it('counts a command only once its whole group has passed', async () => {
   expect(tests.filter((test) => withStatuses(`| f | Unproven | \`${test}\` |`, record).includes('Works'))).toEqual(['npm run sim']);
 });
 
-it('states the coverage on its page', async () => {
-  await run([step('coverage/rust')]);
+it('states the coverage on its page, and claims nothing about steps that are due', async () => {
+  const steps = [step('coverage/rust'), step('a')];
+  await run(steps, { only: ['a'] });
+  expect(read('docs/measurements/release.md')).toMatch(/has not been measured[^]*not those that are due/);
+  await run(steps);
   expect(read('docs/measurements/release.md')).toContain('| Rust | 8 | 87.5 % |');
 });
 

@@ -114,11 +114,18 @@ function batchesOf(record: ReleaseRecord, due: readonly Step[]): Step[][] {
     ]);
 }
 
+/** The older a result, the more has changed under its step. */
+function oldestFirst({ results }: ReleaseRecord, steps: readonly Step[]): Step[] {
+  const times = new Map(results.map(({ step, startedAt }) => [step, Date.parse(startedAt)]));
+  return steps.toSorted((a, b) => (times.get(a.name) ?? 0) - (times.get(b.name) ?? 0));
+}
+
 /** An interrupted step stays due, unless it had failed. Failure: input/invalid. */
 export async function runRelease(run: ReleaseRun): Promise<void> {
   const [common, record] = [commonDigest(run.root), recordNow(run)];
   const wanted = run.again ? ['due', 'failed'] : ['due'];
-  const due = chosenSteps(run).filter(({ name }) => wanted.includes(stateOf(record, name)));
+  const due = chosenSteps({ only: run.only, listSteps: () => oldestFirst(record, run.listSteps()) })
+    .filter(({ name }) => wanted.includes(stateOf(record, name)));
   const errors: unknown[] = [];
   let begunCount = 0;
   for (const batch of batchesOf(record, due)) {
