@@ -75,7 +75,7 @@ program.command('status').description('say whether this source is proven')
 program.command('list [steps...]').description('list the steps with their states and commands')
   .action((only: string[]) => {
     const record = recordNow({ root, listSteps });
-    const rows = chosenSteps({ listSteps, only })
+    const rows = chosenSteps(listSteps(), only)
       .map(({ name, command }) => ({ name, state: stateOf(record, name), command }));
     print({ steps: rows }, rows.map((row) => tableRow(Object.values(row), { widths: [44, 12] })));
   });

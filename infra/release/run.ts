@@ -42,8 +42,7 @@ export function recordNow(run: Pick<ReleaseRun, 'root' | 'listSteps'>): ReleaseR
 }
 
 /** In the order in which they are named. Failure: input/invalid. */
-export function chosenSteps({ listSteps, only }: Pick<ReleaseRun, 'listSteps' | 'only'>): Step[] {
-  const steps = listSteps();
+export function chosenSteps(steps: readonly Step[], only: ReleaseRun['only']): Step[] {
   const isIn = ({ name }: Step, group: string): boolean => `${name}/`.startsWith(join(group, '/'));
   const unknown = only.find((group) => !steps.some((step) => isIn(step, group)));
   if (unknown !== undefined) {
@@ -124,7 +123,7 @@ function oldestFirst({ results }: ReleaseRecord, steps: readonly Step[]): Step[]
 export async function runRelease(run: ReleaseRun): Promise<void> {
   const [common, record] = [commonDigest(run.root), recordNow(run)];
   const wanted = run.again ? ['due', 'failed'] : ['due'];
-  const due = chosenSteps({ only: run.only, listSteps: () => oldestFirst(record, run.listSteps()) })
+  const due = chosenSteps(oldestFirst(record, run.listSteps()), run.only)
     .filter(({ name }) => wanted.includes(stateOf(record, name)));
   const errors: unknown[] = [];
   let begunCount = 0;

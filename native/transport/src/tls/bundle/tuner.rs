@@ -15,7 +15,7 @@ const CHANGED_PART: f64 = 0.9;
 /// A second connection has to carry nearly as much as the first. A smaller gain may be what it
 /// takes away from others on a full link: a third beside one equal job, 0.6 beside three.
 const SECOND_GAIN_MIN: f64 = 1.8;
-/// One trial measures a gain of 2 as anything from 1.8 to 2.1, and a miss leaves the lane with one
+/// One trial measures a gain of 2 as anything from 1.75 to 2.1, and a miss leaves the lane with one
 /// connection for a whole rest. From this gain on, the trial is repeated and the mean decides.
 const SECOND_GAIN_NEAR: f64 = 1.5;
 const SECOND_TRIALS_MAX: usize = 3;
