@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
-use std::num::{NonZeroU32, NonZeroUsize};
+use std::num::{NonZeroU8, NonZeroU32, NonZeroUsize};
 
 use foca::{AccumulatingRuntime, Config, Foca, NoCustomBroadcast, OwnedNotification, Timer};
 use rand::rngs::SmallRng;
@@ -16,6 +16,10 @@ use crate::runner::Runner;
 const DATAGRAM_BYTES_MAX: NonZeroUsize = NonZeroUsize::new(1_328).unwrap();
 /// So often a member thinks of one known runner, and calls it if it does not seem to be there.
 const CALL_EVERY_MS: u64 = 1_000;
+/// Each member passes news on `t` times, so another misses it with a chance of about `e^-t`, and
+/// then waits for its own probe. foca takes its `t` from memberlist, which repairs such misses by
+/// exchanging whole states, as foca does not. Twice that `t` squares the chance.
+const TRANSMISSIONS_FACTOR: NonZeroU8 = NonZeroU8::new(2).unwrap();
 
 /// Configuration of a member.
 #[derive(Clone, Debug)]
@@ -59,11 +63,13 @@ pub struct Node {
 impl Node {
     pub fn new(Settings { id, life, known, seed }: Settings) -> Self {
         let size = NonZeroU32::new(known.len() as u32).unwrap_or(NonZeroU32::MIN);
+        let lan = Config::new_lan(size);
         let config = Config {
+            max_transmissions: lan.max_transmissions.saturating_mul(TRANSMISSIONS_FACTOR),
             max_packet_size: DATAGRAM_BYTES_MAX,
             // This member calls them itself, and also those of whom it has never heard.
             periodic_announce_to_down_members: None,
-            ..Config::new_lan(size)
+            ..lan
         };
         let mut chance = SmallRng::seed_from_u64(seed);
         let foca = Foca::new(Runner { id, life }, config, chance.fork(), Plain);
@@ -88,6 +94,9 @@ impl Node {
             && *at_ms <= self.now_ms
             && let Some(Reverse((.., timer))) = self.timers.pop()
         {
+            if self.is_refuted(&timer) {
+                continue;
+            }
             // It fails when this process stood still; the next timers begin afresh.
             let _ = self.foca.handle_timer(timer, &mut self.turn);
         }
@@ -103,7 +112,18 @@ impl Node {
         }
         // Whatever it finds wrong with it, there is nobody to be told.
         let _ = self.foca.handle_data(datagram, &mut self.turn);
+        // After a rejoin foca stops its timers until a datagram reaches the new life, which never
+        // happens if the three that announce it are lost. An empty update starts them again.
+        let _ = self.foca.apply_many(std::iter::empty(), false, &mut self.turn);
         self.commands()
+    }
+
+    /// At the end of a suspicion foca tells the runner that it is down, even if the runner has
+    /// refuted it. The runner then rejoins, and drops all news that is sent to its former life.
+    fn is_refuted(&self, timer: &Timer<Runner>) -> bool {
+        let Timer::ChangeSuspectToDown { member_id, incarnation, .. } = timer else { return false };
+        let mut members = self.foca.iter_members();
+        members.any(|one| one.id() == member_id && one.incarnation() > *incarnation)
     }
 
     /// The way in, and back together after a cut: first those of whom it has never heard.

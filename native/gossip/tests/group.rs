@@ -21,6 +21,33 @@ fn a_silent_runner_is_missed_by_all_and_welcome_again() {
 }
 
 #[test]
+fn a_runner_that_refutes_a_suspicion_keeps_its_life() {
+    let mut group = Group::new(5);
+    group.pass(20);
+    group.silent.insert(3);
+    group.pass(1);
+    group.silent.clear();
+    group.pass(20);
+    let has_refuted = |one: &Vec<u8>| one.starts_with(&3_u32.to_be_bytes()) && one[8..10] != [0, 0];
+    assert!(group.datagrams.iter().any(has_refuted), "nobody suspected it");
+    assert_eq!([1, 2, 3, 4, 5].map(|id| group.life_of(id)), [1; 5]);
+    assert_eq!(group.down_count, 0);
+}
+
+#[test]
+fn a_runner_whose_rejoin_is_lost_announces_it_again() {
+    let mut group = Group::new(5);
+    group.pass(20);
+    // From life 1 of runner 1 to life 1 of runner 3: "you are down". The answers are lost.
+    let turn_undead = [0, 0, 0, 1, 0, 0, 0, 1, 0, 0, 0, 0, 0, 3, 0, 0, 0, 1, 11];
+    let now_ms = group.now_ms();
+    assert!(!group.node(3).receive(now_ms, &turn_undead).is_empty());
+    group.pass(20);
+    assert_eq!((group.life_of(3), group.down_count), (2, 0));
+    assert!(group.agree(&[1, 2, 3, 4, 5]), "{:?}", group.up);
+}
+
+#[test]
 fn a_runner_that_starts_anew_finds_the_others() {
     let mut group = Group::new(5);
     group.pass(20);

@@ -12,6 +12,8 @@ pub(crate) struct Group {
     pub(crate) silent: HashSet<u32>,
     /// Whom each member believes to be there.
     pub(crate) up: HashMap<u32, HashSet<u32>>,
+    /// How often a member has reported another as down.
+    pub(crate) down_count: usize,
     /// All that was ever sent.
     pub(crate) datagrams: Vec<Vec<u8>>,
 }
@@ -24,6 +26,7 @@ impl Group {
             now_ms: 0,
             silent: HashSet::new(),
             up: HashMap::new(),
+            down_count: 0,
             datagrams: Vec::new(),
         };
         (1..=size).for_each(|id| group.start(id, 1));
@@ -39,6 +42,16 @@ impl Group {
 
     pub(crate) fn node(&mut self, id: u32) -> &mut Node {
         self.nodes.get_mut(&id).expect("a member")
+    }
+
+    pub(crate) const fn now_ms(&self) -> u64 {
+        self.now_ms
+    }
+
+    /// The life in which a runner sent its last datagram.
+    pub(crate) fn life_of(&self, id: u32) -> u32 {
+        let last = self.datagrams.iter().rfind(|one| one.starts_with(&id.to_be_bytes()));
+        u32::from_be_bytes(last.expect("a datagram")[4..8].try_into().expect("four bytes"))
     }
 
     pub(crate) fn pass(&mut self, seconds: u64) {
@@ -58,7 +71,10 @@ impl Group {
             let up = self.up.get_mut(&from).expect("a member");
             match command {
                 Command::Report(Report::Up(id)) => assert!(up.insert(id)),
-                Command::Report(Report::Down(id)) => assert!(up.remove(&id)),
+                Command::Report(Report::Down(id)) => {
+                    assert!(up.remove(&id));
+                    self.down_count += 1;
+                }
                 Command::Send { to, datagram } => {
                     self.datagrams.push(datagram.clone());
                     if self.silent.contains(&from) || self.silent.contains(&to) {
