@@ -11,7 +11,7 @@ test('runners meet, miss who dies and nobody else, and do the same again for the
 });
 
 // With foca's number of transmissions, one runner misses the death in each of these seeds.
-test.for([2, 19])('all learn of a death though a fifth of the datagrams is lost: seed %i', async (seed) => {
+test.each([2, 19])('all learn of a death though a fifth of the datagrams is lost: seed %i', async (seed) => {
   const result = await new GossipRun({ seed, memberCount: 100, lossShare: 0.2 }).run();
   expect(result).toMatchObject({ dead: 1, unnoticed: 0, falseDeaths: 0 });
 }, 60_000);

@@ -132,8 +132,9 @@ test('a stranger, garbage and spoilt datagrams are not heard; who joins, leaves 
 test('after a time in which every answer came too late, they still miss who dies', async () => {
   const [, second] = await startAll('h1', 'h2', 'h3');
   await expect.poll(heard, patience).toEqual(all('h1 h2 h3', 3));
-  // All are taken to be gone by all, and come back, again and again.
-  lateMs = 1_100 / speed;
+  // A refutation takes longer than a suspicion lasts, so all are declared down and rejoin repeatedly.
+  lateMs = 2_500 / speed;
+  await expect.poll(heard, patience).not.toEqual(all('h1 h2 h3', 3));
   await new Promise((resolve) => { setTimeout(resolve, 6_000); });
   lateMs = 0;
   await expect.poll(heard, patience).toEqual(all('h1 h2 h3', 3));

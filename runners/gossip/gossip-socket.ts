@@ -28,11 +28,6 @@ const settleMs = 15_000;
  * never answers would keep apart for good what a cut has parted.
  */
 const missedMsMax = 300_000;
-/**
- * The engine asks somebody every second. Where all have taken each other to be gone at one time, it
- * may wait for a word of the others, as they do, and miss nobody any more.
- */
-const speechlessMsMax = 5_000;
 /** What a datagram begins with that is not the engine's; those begin with a time. */
 const statementMark = Buffer.from('novacron');
 
@@ -79,7 +74,6 @@ export class GossipSocket {
   private readonly own: { readonly id: number; readonly key: KeyObject };
   private engine: GossipMember | null = null;
   private begunAtMs = 0;
-  private spokeAtMs = 0;
   private life = 0;
   /** All other known runners, and those that are up. */
   private places: ReadonlyMap<number, Place> = new Map();
@@ -154,7 +148,6 @@ export class GossipSocket {
 
   private begin(): void {
     this.begunAtMs = this.nowMs();
-    this.spokeAtMs = this.begunAtMs;
     for (const id of this.up) {
       if (!this.places.has(id)) this.up.delete(id);
       else if (!this.unsettled.has(id)) this.unsettled.set(id, this.begunAtMs + settleMs);
@@ -175,7 +168,6 @@ export class GossipSocket {
       this.up.delete(id);
     }
     this.obey((engine) => engine.tick(nowMs));
-    if (this.places.size > 0 && nowMs > this.spokeAtMs + speechlessMsMax) this.begin();
   }
 
   private receive(datagram: Buffer): void {
@@ -202,7 +194,6 @@ export class GossipSocket {
     try {
       for (const command of turn(this.engine)) {
         if (command.kind === 'send') {
-          this.spokeAtMs = this.nowMs();
           const sealed = { key: this.own.key, nowMs: this.timeMs() };
           this.send(command.to, sealDatagram(command.message, sealed));
         }

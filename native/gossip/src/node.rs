@@ -112,8 +112,8 @@ impl Node {
         }
         // Whatever it finds wrong with it, there is nobody to be told.
         let _ = self.foca.handle_data(datagram, &mut self.turn);
-        // After a rejoin foca stops its timers until a datagram reaches the new life, which never
-        // happens if the three that announce it are lost. An empty update starts them again.
+        // Told that it is down, foca rejoins and stops its timers until it accepts a datagram. If
+        // its announcements are lost, it is declared down first. An empty update restarts them.
         let _ = self.foca.apply_many(std::iter::empty(), false, &mut self.turn);
         self.commands()
     }
