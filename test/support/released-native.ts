@@ -6,14 +6,15 @@ import { installationRoot } from '../../lib/installation.ts';
 
 /**
  * A copy of this checkout's build saves compiling the crates of others. Without `tar --touch`,
- * Cargo would take our own crates in that copy for up to date too.
+ * Cargo would take our own crates in that copy for up to date too. The copy holds Cargo's lock,
+ * because a test beside this one may be compiling there.
  */
 const script = `
   unset CARGO_BUILD_BUILD_DIR
   built=target/x86_64-unknown-linux-gnu
   git archive "$1" native | tar -x --touch -C "$0"
   mkdir "$0/native/target"
-  cp -a native/target/release "native/$built" "$0/native/target"
+  flock native/target/release/.cargo-lock cp -a native/target/release "native/$built" "$0/native/target"
   cd "$0/native"
   rm -f $built/release/*novacron*
   cargo build --locked --release --target host-tuple --target-dir target $(
