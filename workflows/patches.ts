@@ -90,4 +90,6 @@ export const patches = {
   surveysFirst: 'surveys-first',
   /** A cancelled run ends, instead of continuing as new or waiting again. */
   keepsLateCancel: 'keeps-late-cancel',
+  /** After a failed verification, the ledger says whether the VM was lost or has left. */
+  asksAfterFailedVerify: 'asks-after-failed-verify',
 } as const;

@@ -307,6 +307,18 @@ const scenes: Readonly<Record<string, Scene>> = {
     });
     return move(centre);
   },
+  'move-unverified': async (centre) => {
+    centre.faults.set('verifyTarget', () => { throw new CodedError('internal', 'a test'); });
+    return move(centre);
+  },
+  'move-unverified-failed-over': async (centre) => {
+    Object.assign(centre, { disks: 1, shared: true });
+    centre.faults.set('verifyTarget', async ({ vm }) => {
+      await centre.failOver(vm, hostName('host-c'));
+      throw new CodedError('internal', 'a test');
+    });
+    return move(centre);
+  },
   'move-silent-target': async (centre) => {
     centre.faults.set('verifyTarget', () => {
       centre.faults.clear();

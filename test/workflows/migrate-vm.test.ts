@@ -445,6 +445,15 @@ describe.skipIf(bench.env === null)('migrateVm', () => {
     expect(centre.whereRuns(vm)).toEqual([hostA]);
   });
 
+  it('rolls back when the verification fails on a target that has declined its start', async () => {
+    centre.faults.set('verifyTarget', async () => {
+      await centre.takeBack(vm, null);
+      throw new CodedError('internal', 'a test');
+    });
+    expect(await move('r1')).toMatchObject({ kind: 'failed', failure: { code: 'migration/taken-back' }, runsOn: hostA });
+    expect(centre.whereRuns(vm)).toEqual([hostA]);
+  });
+
   describe('whose host is lost on the way', () => {
     beforeEach(async () => {
       [centre.disks, centre.shared] = [1, true];
@@ -495,6 +504,16 @@ describe.skipIf(bench.env === null)('migrateVm', () => {
         expect(await move('r1').finally(() => { centre.since = null; })).toMatchObject({
           kind: 'failed', failure: { code: 'vm/memory-lost' }, runsOn: to, compensationFailures: [] });
       });
+
+    it.each([hostA, hostC])('says so of a lost target whose verification fails: now on %s', async (to) => {
+      centre.faults.set('verifyTarget', async () => {
+        await centre.failOver(vm, to);
+        throw new CodedError('internal', 'the handle is closed');
+      });
+      expect(await move('r1')).toMatchObject({
+        kind: 'failed', failure: { code: 'vm/memory-lost' }, runsOn: to, compensationFailures: [] });
+      expect(centre.calls.includes(`${hostA} releaseSource`)).toBe(to === hostC);
+    });
 
     it('does not wait for a silent target whose VM runs elsewhere', async () => {
       await workers.stop();

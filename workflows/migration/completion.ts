@@ -15,7 +15,7 @@ import { codedFailure, failureOf } from '../failure-of.ts';
 import { patches } from '../patches.ts';
 import { lostWithHost, withLateStats } from '../policy/outcome.ts';
 import {
-  decidingSteps, firstForwardSteps, forwardSteps, hostSteps, targetQueueHost,
+  controlSteps, decidingSteps, firstForwardSteps, forwardSteps, hostSteps, targetQueueHost,
 } from '../step-options.ts';
 import type { MigrationRun } from './migration-run.ts';
 import { notifySwitchover } from './notify-evacuation.ts';
@@ -109,7 +109,8 @@ async function verifyTarget(
   const steps = (isFirst ? firstForwardSteps : forwardSteps)(targetQueueHost(step));
   const target = await steps.verifyTarget(step).catch((error: unknown) => {
     if (isFirst && failureOf(error).code === 'host/unreachable') return null;
-    throw error;
+    if (!patched(patches.asksAfterFailedVerify)) throw error;
+    return rethrowUnlessLost(step, error);
   });
   if (target === null) return verifyTransfer(step, true);
   const { digest, since } = target;
@@ -123,6 +124,13 @@ async function verifyTarget(
       'migration/digest', `target ${digest.slice(0, 16)}, ledger ${ledger.digest.slice(0, 16)}`);
   }
   return { ...target, epochAfter, needsSettle: target.exactness?.kind !== 'damaged' };
+}
+
+/** The target's failure is not the outcome if the ledger knows that the VM was lost or has left. */
+async function rethrowUnlessLost(step: StepInput, error: unknown): Promise<null> {
+  const ledger = await controlSteps.verifyMigration(step).catch(() => null);
+  if (ledger?.since === undefined && ledger?.failedOverTo === undefined) throw error;
+  return null;
 }
 
 /** Proposes Settle if it is needed, and adds what the ledger knows about the VM by then. */

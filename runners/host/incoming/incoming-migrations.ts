@@ -48,7 +48,8 @@ type CheckInput = Parameters<HostActivities['checkTarget']>[0];
 interface KnownTarget extends Arrival {
   readonly source: HostName;
   readonly move: Pick<TargetMigration, 'stage' | 'outcome' | 'session' | 'isChecked' | 'isTorn'
-    | 'isWaiting' | 'isTakingOver' | 'checkProgress' | 'attach' | 'discard' | 'leave' | 'close'>;
+    | 'isWaiting' | 'isTakingOver' | 'isClosed' | 'checkProgress' | 'attach' | 'discard' | 'leave'
+    | 'close'>;
 }
 
 export class IncomingMigrations {

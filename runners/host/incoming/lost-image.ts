@@ -28,10 +28,11 @@ export async function reportLostImage(
 export function endWithoutImage(
   { hypervisor, log }: Pick<HostContext, 'hypervisor' | 'log'>,
   vm: VmName,
-  move: Pick<TargetMigration, 'stage' | 'session'>,
+  move: Pick<TargetMigration, 'stage' | 'session' | 'isClosed'>,
 ): GreetingRefusal {
-  const { missingPages } = move.session.snapshot();
-  if (move.stage !== 'running' || missingPages === 0) {
+  const runs = move.stage === 'running' && !move.isClosed;
+  const missingPages = runs ? move.session.snapshot().missingPages : 0;
+  if (missingPages === 0) {
     return { code: 'migration/past-return', detail: 'no page of the lost image is missing here' };
   }
   log.error({ vm, missingPages }, 'the source has lost pages of this VM: it is rebooted');

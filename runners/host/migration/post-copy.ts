@@ -43,6 +43,7 @@ export function mayRemove(
 export class ResumedTarget {
   readonly session: TargetSession;
   readonly outcome: Promise<TakeOver>;
+  isClosed = false;
   #stage: 'running' | 'ended' = 'running';
 
   constructor(options: {
@@ -91,6 +92,7 @@ export class ResumedTarget {
     return this.close();
   }
   close(): Promise<void> {
+    this.isClosed = true;
     return this.session.close();
   }
 }

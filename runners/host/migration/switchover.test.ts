@@ -20,6 +20,8 @@ import type {
   ArrivedDisks, FencedDisks, MigrationWorld, PeerConversation, SourceVmm, TargetVmm, VmGates,
 } from './ports.ts';
 import { SourceMigration } from './source/source-migration.ts';
+import type { HostContext } from '../host-context.ts';
+import { endWithoutImage } from '../incoming/lost-image.ts';
 import { TargetMigration } from './target/target-migration.ts';
 
 const vm = vmName('web');
@@ -286,11 +288,14 @@ function stage(faults: Faults = {}) {
     endCheck: () => step('end-check'),
     comparedDisks: () => Promise.resolve({
       blockCount: 9, differingBlockCount: faults.differingBlockCount ?? 0, wallMs: 1, cpuMs: 1 }),
-    snapshot: () => ({
-      failure: null, ioSequence: [],
-      diskDigests: [faults.diskDigestAtTarget ?? 'a'.repeat(32)],
-    }),
-    close: async () => memoryIn.reject(new CodedError('migration/cancelled', 'closed')),
+    snapshot: () => {
+      if (trace.includes('close-target')) throw new CodedError('internal', 'the handle is closed');
+      return { failure: null, ioSequence: [], diskDigests: [faults.diskDigestAtTarget ?? 'a'.repeat(32)] };
+    },
+    close: async () => {
+      trace.push('close-target');
+      memoryIn.reject(new CodedError('migration/cancelled', 'closed'));
+    },
   } as unknown as TargetSession;
   const deviceIn = Promise.withResolvers<void>();
   const sourceVmm: SourceVmm = {
@@ -402,6 +407,16 @@ describe('the hand-over', () => {
     scene.targetMove.attach(b);
     await expect.poll(() => heard).toMatchObject([
       { kind: 'gave-up', code: 'migration/target-gone', detail: 'killed by the test' }]);
+  });
+
+  test('a target that is closed before its verification has ended does not read its session', async () => {
+    const scene = stage({ hangs: 'end-check' });
+    await scene.outcome();
+    await expect.poll(() => scene.trace).toContain('end-check');
+    expect(scene.targetMove.checkProgress()).not.toBeNull();
+    await scene.targetMove.close();
+    expect(scene.targetMove.checkProgress()).toBeNull();
+    expect(endWithoutImage({} as HostContext, vm, scene.targetMove)).toMatchObject({ code: 'migration/past-return' });
   });
 
   test('lanes that an ended target refuses are told by its own reason', async () => {

@@ -129,9 +129,14 @@ export class TargetMigration {
   /** How far the comparison is; null before it begins, once it is over, and without one. */
   checkProgress(): CheckProgress | null {
     const { exactness, session, world, pageCount } = this.#options;
-    if (exactness !== 'after-resume' || this.#stage !== 'running' || this.#isChecked) return null;
+    const isOver = this.#isChecked || this.#isSessionClosed;
+    if (exactness !== 'after-resume' || this.#stage !== 'running' || isOver) return null;
     const done = session.snapshot().pagesCompared;
     return this.#checkLooks.next({ nowMs: world.nowMs(), done, total: pageCount });
+  }
+  /** Its session can no longer be read. */
+  get isClosed(): boolean {
+    return this.#isSessionClosed;
   }
   get session(): TargetSession {
     return this.#options.session;
