@@ -75,6 +75,10 @@ const dynamicDefaults = {
   'frontend.namespaceRPS.visibility': 100,
   // Ledger steps skip the task queue. Servers before 1.32 have it off.
   'system.enableActivityEagerExecution': true,
+  // With them, a query beside a refused update can stop a workflow (docs/design/workflows.md).
+  'history.sendTransientOrSpeculativeWorkflowTaskEvents': false,
+  // A task then has such events only if its history fits one page. This is the limit of a history.
+  'limit.historyMaxPageSize': 51_200,
 };
 
 export const dynamicValues = ({ dynamicConfig }: EmbeddedConfig): [string, unknown][] =>

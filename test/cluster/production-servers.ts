@@ -171,7 +171,10 @@ export const startCluster = (namespaces: readonly [string, ...string[]]) =>
     await startPostgres(lab);
     await applySchema(lab);
     const dynamic = join(lab.directories.data, 'temporal-dynamic.yaml');
-    writeFileSync(dynamic, '{}\n');
+    writeFileSync(dynamic, JSON.stringify({
+      'history.sendTransientOrSpeculativeWorkflowTaskEvents': [{ value: false }],
+      'limit.historyMaxPageSize': [{ value: 51_200 }],
+    }));
     writeFileSync(join(lab.directories.data, 'temporal-server.yaml'), JSON.stringify(
       serverConfig(credentials.of({ role: 'temporal', name: 'front' }), dynamic), null, 1));
     await lab.start(temporalServer(lab));

@@ -77,6 +77,23 @@ describeWith('the embedded Temporal', hasTemporalServer() ? [] : ["Temporal's se
     });
   });
 
+  it.each(['packaged', 'development'])('sends a speculative workflow task to its poller alone, also after a long history: %s', async (kind) => {
+    await serving(kind === 'packaged' ? {} : { temporalPath: await findTemporal(console.info) }, async (client) => {
+      const { workflowService: service } = client;
+      const handle = await retry(() => client.workflow.start('migrateVm', { workflowId: 'updated', taskQueue: 'test' }));
+      const poll = () => client.withDeadline(Date.now() + 60_000,
+        () => service.pollWorkflowTaskQueue({ namespace, taskQueue: { name: 'test' } }));
+      for (let count = 0; count < 300; count += 1) await handle.signal('any');
+      await service.respondWorkflowTaskCompleted({ namespace, taskToken: (await poll()).taskToken });
+      const stop = new AbortController();
+      const update = client.withAbortSignal(stop.signal, () => handle.executeUpdate('pause')).catch(() => null);
+      expect((await poll()).history?.events).toHaveLength(306);
+      expect((await handle.fetchHistory()).events).toHaveLength(304);
+      stop.abort();
+      await update;
+    });
+  });
+
   it('finishes an interrupted first start, and keeps workflows and settings through a kill', async () => {
     mkdirSync(`${databasePath}.partial`);
     writeFileSync(`${databasePath}.partial/new.db`, 'half a database');
