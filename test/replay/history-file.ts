@@ -3,6 +3,7 @@ import { existsSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import type { WorkflowHandle } from '@temporalio/client';
 import proto from '@temporalio/proto';
+import { installationRoot } from '../../lib/installation.ts';
 
 const pathOf = (name: string): string => fileURLToPath(new URL(`histories/${name}.history`, import.meta.url));
 
@@ -12,13 +13,19 @@ export function isToRecord(name: string): boolean {
   return wanted.length === 0 ? !existsSync(pathOf(name)) : wanted.includes(name);
 }
 
-export async function saveHistory(name: string, handle: WorkflowHandle): Promise<void> {
-  const history = await handle.fetchHistory();
-  // A replay does not ask why earlier attempts of a step failed; the words name folders of this machine.
+/** The file's text, without the folders of this machine, which a replay does not read. */
+export function historyText(workflowId: string, history: proto.temporal.api.history.v1.IHistory): string {
   for (const { activityTaskStartedEventAttributes: started } of history.events ?? []) {
     if (started) started.lastFailure = null;
   }
-  const bytes = proto.temporal.api.history.v1.History.encode(history).finish();
-  writeFileSync(pathOf(name), `${handle.workflowId}\n${Buffer.from(bytes).toString('base64')}\n`);
+  // Stack traces name them too. A filler of the same length keeps the encoding valid.
+  const encoded = Buffer.from(proto.temporal.api.history.v1.History.encode(history).finish()).toString('latin1')
+    .replaceAll(installationRoot, '/'.padEnd(installationRoot.length, '_'));
+  return `${workflowId}\n${btoa(encoded)}\n`;
+}
+
+export async function saveHistory(name: string, handle: WorkflowHandle): Promise<void> {
+  const history = await handle.fetchHistory();
+  writeFileSync(pathOf(name), historyText(handle.workflowId, history));
   console.log(`${name}: ${history.events?.length} events`);
 }
