@@ -77,7 +77,16 @@ function onExpectedVm(step: Step, readVm: ReadVm): Step {
 async function attend(run: (call: StepCall) => Promise<unknown>): Promise<unknown> {
   const context = Context.current();
   let readProgress = (): unknown => null;
-  const beat = (): void => context.heartbeat(readProgress());
+  const beat = (): void => {
+    let progress: unknown = null;
+    try {
+      progress = readProgress();
+    } catch (error) {
+      // From the timer, this would end the runner.
+      context.log.warn('the progress of a step cannot be read', { error: String(error) });
+    }
+    context.heartbeat(progress);
+  };
   const call: StepCall = {
     signal: context.cancellationSignal,
     isRetry: context.info.attempt > 1,

@@ -120,7 +120,7 @@ export const replicationSteps = (
     call.reportProgress?.(() => {
       void operations.status().then((all) => {
         status = all.find((one) => one.vm === order.vm) ?? null;
-      });
+      }, () => { status = null; });
       return status;
     });
     return operations.takeCheckedPoint(order, call.signal);
