@@ -15,7 +15,7 @@ test('follows a target to the QEMU that replaces its first', async () => {
   const following = Observer.follow(socketPath, ended.signal);
   const startQemu = async (name: string, attached: number) => {
     const qemu = spawn('qemu-system-x86_64', ['-machine', 'none', '-display', 'none', '-name', name,
-      '-qmp', `unix:${socketPath},server=on,wait=off`]);
+      '-qmp', `unix:${socketPath},server=on,wait=on`]);
     onTestFinished(() => killed(qemu));
     await expect.poll(() => attach, { timeout: 10_000 }).toHaveResolvedTimes(attached);
     return qemu;

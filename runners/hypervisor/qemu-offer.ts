@@ -36,16 +36,21 @@ async function probe<T>(
 ): Promise<T> {
   const socketPath = join(runtimeDirectory, `probe-${randomBytes(3).toString('hex')}`);
   const [program = '', ...before] = qemu.command;
+  // With `wait=off`, a QEMU that starts this fast can accept its client while the monitor moves to
+  // its own thread, and then never answers.
   const child = spawn(program, [
     ...before, '-nodefaults', '-no-user-config', '-display', 'none', '-S', '-accel', accelerator,
-    ...args, '-qmp', `unix:${socketPath},server=on,wait=off`,
+    ...args, '-qmp', `unix:${socketPath},server=on,wait=on`,
   ], { stdio: ['ignore', 'ignore', 'pipe'], env: { ...process.env, ...qemu.environment } });
   let [output, hasExited] = ['', false];
   child.stderr.on('data', (chunk: Buffer) => { output = `${output}${String(chunk)}`.slice(-400); });
   child.once('error', (error) => { output = error.message; });
   child.once('close', () => { hasExited = true; });
-  const failure = (): CodedError =>
-    new CodedError('vm/start-failed', `${program} does not start: ${output.trim()}`);
+  const failure = (): CodedError => {
+    const said = output.replace(/^.*waiting for connection.*$/m, '').trim();
+    const reason = said || (hasExited ? 'it has ended' : `no answer in ${probeTimeoutMs} ms`);
+    return new CodedError('vm/start-failed', `${program} does not start: ${reason}`);
+  };
   try {
     const qmp = await pollUntil(() => {
       if (hasExited) throw failure();

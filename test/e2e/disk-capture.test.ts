@@ -89,7 +89,7 @@ for (const [version, programOf, missing] of [
     const { command: [program = '', ...before], environment } = programOf();
     const socketPath = join(directory, 'qmp');
     vmm = spawn(program, [...before, '-nodefaults', '-display', 'none', '-machine', 'none',
-      ...nodes.flat(), '-qmp', `unix:${socketPath},server=on,wait=off`,
+      ...nodes.flat(), '-qmp', `unix:${socketPath},server=on,wait=on`,
     ], { stdio: 'ignore', env: { ...process.env, ...environment } });
     qmp = await retryOnError(() => QmpClient.connect({ socketPath }), { timeoutMs: 30_000 });
   });
