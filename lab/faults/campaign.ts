@@ -6,13 +6,10 @@ import { join } from 'node:path';
 import type { Lab } from '../lab.ts';
 import { clockOf, guestKindOf } from './cells.ts';
 import type { Cell } from './cells.ts';
+import { keepEvidence } from './evidence.ts';
 import { Cluster } from './inject/inject-fault.ts';
-import { keepOpenMigrations } from './open-runs.ts';
 import type { RunRecord } from './run.ts';
 import { byGuest, isGood, TestRoom } from './test-room.ts';
-import { within } from './waiting.ts';
-
-const historiesMsMax = 10_000;
 
 export interface CampaignOptions {
   /** To be run, in this order, but those that can move one guest together. */
@@ -95,11 +92,8 @@ async function runInOneLab(sitting: Sitting, onRun: () => void): Promise<void> {
       if (isGood(record) || room === null) continue;
       badCount += 1;
       if (sitting.keepLogsAt !== null) {
-        const { lab, client } = room.cluster;
-        const folder = join(sitting.keepLogsAt, `${lab.id}-${badCount}`);
-        lab.keepLogs(folder);
-        // Temporal may be the part that has failed.
-        await within(keepOpenMigrations(client, folder), historiesMsMax);
+        const { cluster } = room;
+        await keepEvidence(cluster, join(sitting.keepLogsAt, `${cluster.lab.id}-${badCount}`));
       }
       // What a bad run has left must not count for the next one.
       tell('taking the lab down');

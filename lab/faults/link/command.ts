@@ -7,6 +7,7 @@ import { tableRow } from '../../../lib/table.ts';
 import { count, listOf, minutes, oneOf } from '../../bench/options.ts';
 import { resultsFile } from '../../installed-files.ts';
 import type { Lab } from '../../lab.ts';
+import { keepEvidence } from '../evidence.ts';
 import { endsOf, megabytes } from '../coverage-page.ts';
 import { Results, withoutFolders } from '../results.ts';
 import { commitOf, onInterrupt, progressTo, secondsText, seedOf } from '../campaign-run.ts';
@@ -79,7 +80,7 @@ async function sit(flags: Flags): Promise<void> {
       process.stdout.write(`${json ? JSON.stringify(line) : textOf(line)}\n`);
       if (line.violations.length === 0) continue;
       process.exitCode = 1;
-      if (logs !== undefined) runs.cluster.lab.keepLogs(join(logs, `run-${run}`));
+      if (logs !== undefined) await keepEvidence(runs.cluster, join(logs, `run-${run}`));
       // What a bad run has left must not count for the next one.
       await runs.lower();
       runs = null;
