@@ -739,6 +739,22 @@ describe('the hand-over', () => {
     expect(ends.size).toBeGreaterThan(15);
   });
 
+  test.each([{ refused: 'connect' }, { digestAtTarget: 'e'.repeat(32) }])(
+    'a session that has left the VM on its source passes a cancel on to the next: %o', async (faults) => {
+      const scene = stage(faults);
+      expect(await scene.outcome()).toMatchObject({ kind: 'failed', resumed: true });
+      await expect(scene.sourceMove.command({ kind: 'cancel', by: 'ann' }))
+        .rejects.toMatchObject({ code: 'migration/not-here' });
+    });
+
+  test('a session that has handed the VM over refuses a cancel, also once it is closed', async () => {
+    const scene = stage();
+    await scene.outcome();
+    await scene.sourceMove.close();
+    await expect(scene.sourceMove.command({ kind: 'cancel', by: 'ann' }))
+      .rejects.toMatchObject({ code: 'migration/past-return' });
+  });
+
   test('cancel before the switchover ends in one step, after it is refused', async () => {
     const scene = stage();
     const early = stage();

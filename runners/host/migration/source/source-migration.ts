@@ -104,6 +104,7 @@ export class SourceMigration {
   /** Neither the switchover nor a rollback has begun, so a silent target delays only the copy. */
   #isOnlyCopying = true;
   #closed = false;
+  #isHandedOver = false;
   #link: PeerConversation | null = null;
   #clock = { offsetMs: 0, errorMs: Infinity };
   #connecting: Promise<void> | null = null;
@@ -163,9 +164,13 @@ export class SourceMigration {
     return this.#running;
   }
 
-  /** Failures: migration/past-return, input/invalid. */
+  /** Failures: migration/past-return, migration/not-here, input/invalid. */
   async command(command: SessionCommand): Promise<void> {
     const { session, disks } = this.#options;
+    // The workflow may start another session, so the command is not too late.
+    if (this.#closed && !this.#isHandedOver) {
+      throw new CodedError('migration/not-here', `${command.kind}: the session has ended`);
+    }
     if (this.#phase === 'switchover' || this.#phase === 'post-copy' || this.#phase === 'ended') {
       if (command.kind !== 'set-bandwidth' || this.#phase !== 'post-copy') {
         throw new CodedError(
@@ -430,6 +435,7 @@ export class SourceMigration {
     readonly stoppedMs: number;
   }): Promise<SessionOutcome> {
     const { world, vm, gates, session, disks, log } = this.#options;
+    this.#isHandedOver = true;
     await gates.closeNics();
     // The guest may lack pages that only this session sends; the last note leads to them too.
     await world.note(vm, sourceNote(this.#options, 'handed-over')).catch((error: unknown) => {
