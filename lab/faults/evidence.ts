@@ -18,7 +18,9 @@ async function keepOpenMigrations(client: Client, folder: string): Promise<void>
 }
 
 /** The logs, and the histories of unfinished migrations, since no log says where one waits. */
-export async function keepEvidence({ lab, client }: Cluster, folder: string): Promise<void> {
+export async function keepEvidence(
+  { lab, client }: Pick<Cluster, 'lab' | 'client'>, folder: string,
+): Promise<void> {
   lab.keepLogs(folder);
   // Temporal may be the part that has failed.
   await within(keepOpenMigrations(client, folder), historiesMsMax);

@@ -206,7 +206,11 @@ describeWith('permits at the gate of a shared volume', missing, () => {
     const source = new CrossSiteSteps().join({} as never, {
       world: { ledger: ledger.as(a) }, config: { tls: ledger.files(a) }, revoked, volumes: { gates: bench.gates(a) },
     } as unknown as HostContext);
-    await expect(source.prepareTarget({ vm, far, target: hostB } as never, {} as never)).rejects.toThrow(/host-b/);
+    const relay = (migration: typeof move.migration) =>
+      source.prepareTarget({ vm, migration, far, target: hostB } as never, {} as never);
+    await expect(relay(moveId('ended'))).rejects.toMatchObject({ code: 'migration/cancelled' });
+    expect(await bench.rightsOf(b, epoch)).toEqual([]);
+    await expect(relay(move.migration)).rejects.toThrow(/host-b/);
     expect(await bench.rightsOf(b, epoch)).toEqual(['view']);
 
     const arrived = proposeArrival({ ledger: east, sleep: async () => {} }, {

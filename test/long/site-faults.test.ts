@@ -13,6 +13,7 @@ import { stageMsMax } from '../support/move-stage.ts';
 const cells: readonly (readonly [SiteCell, string])[] = [
   [{ phase: 'target/commit/after', victim: 'target-voice', fault: 'sigkill' }, 'completed'],
   [{ phase: 'target/commit/after', victim: 'target-runner', fault: 'sigkill' }, 'completed'],
+  [{ phase: 'control/prepare/after', victim: 'source-runner', fault: 'sigstop-40s' }, 'booted-anew'],
   [{ phase: 'lease-end', victim: 'other-voice', fault: 'sigkill' }, 'stayed'],
   [{ phase: 'failover-starting', victim: 'target-ledger', fault: 'sigkill' }, 'booted-anew'],
 ];

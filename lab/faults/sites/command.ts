@@ -6,6 +6,7 @@ import { tableRow } from '../../../lib/table.ts';
 import { count, listOf, milliseconds, minutes, oneOf, share } from '../../bench/options.ts';
 import { resultsFile } from '../../installed-files.ts';
 import type { Lab } from '../../lab.ts';
+import { keepEvidence } from '../evidence.ts';
 import { Results } from '../results.ts';
 import {
   commitOf, commitsSince, listCells, onInterrupt, progressTo, secondsText, seedOf,
@@ -91,7 +92,9 @@ async function runCells({ cells, flags, ...sitting }: Sitting): Promise<void> {
       }
       const { logs } = flags;
       if (logs !== undefined) {
-        for (const lab of ground.sites.labs) lab.keepLogs(join(logs, lab.id));
+        const { middle, large } = ground.sites;
+        middle.keepLogs(join(logs, middle.id));
+        for (const site of large) await keepEvidence(site, join(logs, site.lab.id));
       }
       tell('taking the sites down');
       await ground.lower();

@@ -27,7 +27,7 @@ import { harm } from './harm.ts';
 
 /** Until the moment of a fault has come, ms: the end of a lease, and a failover, take 40 s. */
 const reachMsMax = 90_000;
-/** From the fault's end until one site runs the VM and it answers, ms. */
+/** From the fault's end until one site runs the VM, it answers, and the outcome is known, ms. */
 const recoveryMsMax = 150_000;
 /** A move with its fault, ms. */
 const moveMsMax = reachMsMax + recoveryMsMax;
@@ -117,8 +117,9 @@ export class SiteRun {
     const { words, outcome } = await deed.told();
     this.#clock.end('check');
     const isNewBoot = after.status?.bootId !== before.bootId;
+    const ended = after.endedMs !== null && after.endedMs <= recoveryMsMax;
     const judgement = judgeBy({
-      reached: deed.reached, ended: after.endedMs !== null, onTarget: to !== from,
+      reached: deed.reached, ended, onTarget: to !== from,
       bootIdBefore: before.bootId, bootId: after.status?.bootId ?? null, ...copies, ...look, torn,
       orphans, toldCompleted: outcome?.kind === 'completed',
       // Where it was booted anew its site has placed it since.

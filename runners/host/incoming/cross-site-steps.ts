@@ -21,7 +21,7 @@ import { connectTls } from '../../../lib/pki/tls.ts';
 import { canonicalJson } from '../../ownership/signing.ts';
 import { specOfRunning } from '../../hypervisor/inspection.ts';
 import type { HostContext } from '../host-context.ts';
-import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
+import { proposeUntilAnswered, readEntry, requirePreparing } from '../migration/ledger-steps.ts';
 import type { SidePeers } from '../migration/peer-link.ts';
 
 const protocol = 'novacron-steps';
@@ -76,9 +76,11 @@ async function askRemoteSite(
   if (far === undefined || entry === null || of === undefined) {
     throw new CodedError('ownership/refused', `no other site knows ${input.vm}`);
   }
-  // Only this site's ledger can permit the target, which cannot reach it.
-  if (step === 'prepareTarget' && entry.volumePermit !== undefined) {
-    await volumes.gates.admitTarget(entry, entry.volumePermit);
+  // The target cannot reach this site's ledger, so the check and the permit are made for it here.
+  if (step === 'prepareTarget') {
+    requirePreparing(entry, input.migration);
+    const { volumePermit } = entry;
+    if (volumePermit !== undefined) await volumes.gates.admitTarget(entry, volumePermit);
   }
   const socket = await connectTls({
     host: far.address, port: far.port, protocol, material: config.tls, revoked,

@@ -3,7 +3,7 @@
  * limit, because silence proves nothing.
  */
 import { CodedError } from '../../../contracts/failures.ts';
-import type { VmName } from '../../../contracts/identity.ts';
+import type { MigrationId, VmName } from '../../../contracts/identity.ts';
 import type { LedgerEvent, Verdict, VmEntry } from '../../../contracts/ownership.ts';
 import type { MigrationNote, MigrationWorld, SourceOptions } from './ports.ts';
 
@@ -35,6 +35,15 @@ export async function readEntry(
       if (!isSilence(error)) throw error;
       await world.sleep(retryEveryMs);
     }
+  }
+}
+
+/** Failure: migration/cancelled, which is not retried, if an abort or a failover has ended it. */
+export function requirePreparing(
+  entry: VmEntry | null, migration: MigrationId,
+): asserts entry is VmEntry {
+  if (entry?.phase !== 'preparing' || entry.migration !== migration) {
+    throw new CodedError('migration/cancelled', `${migration} is not open in the ledger`);
   }
 }
 
