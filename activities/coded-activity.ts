@@ -65,21 +65,36 @@ export const heartbeating = <Steps extends object>(steps: Steps): Steps => Objec
     ([name, step]) => [name, (input: never) => withHeartbeat(() => step(input))])) as Steps;
 
 /**
- * Runs a step with a heartbeat every `timing.heartbeatEveryMs`, the first at once; `detail` is
- * asked for each. A step that ignores the signal still ends for Temporal when its attempt is
- * cancelled.
+ * Runs a step with a heartbeat every `timing.heartbeatEveryMs`, and whenever it calls `beat`;
+ * `detail` is asked for each. A step that ignores the signal still ends for Temporal when its
+ * attempt is cancelled.
  */
-export async function withHeartbeat<Answer>(
-  step: (signal: AbortSignal) => Promise<Answer>,
-  detail: () => unknown = () => null,
+export async function whileBeating<Answer>(
+  step: (signal: AbortSignal, beat: () => void) => Promise<Answer>, detail: () => unknown,
 ): Promise<Answer> {
   const context = Context.current();
-  const beat = (): void => context.heartbeat(detail());
-  beat();
+  const beat = (): void => {
+    let progress: unknown = null;
+    try {
+      progress = detail();
+    } catch (error) {
+      // From the timer, this would end the process.
+      context.log.warn('the progress of a step cannot be read', { error: String(error) });
+    }
+    context.heartbeat(progress);
+  };
   const timer = setInterval(beat, timing.heartbeatEveryMs);
   try {
-    return await Promise.race([step(context.cancellationSignal), context.cancelled]);
+    return await Promise.race([step(context.cancellationSignal, beat), context.cancelled]);
   } finally {
     clearInterval(timer);
   }
 }
+
+/** Like `whileBeating`, with the first heartbeat at once. */
+export const withHeartbeat = <Answer>(
+  step: (signal: AbortSignal) => Promise<Answer>, detail: () => unknown = () => null,
+): Promise<Answer> => whileBeating((signal, beat) => {
+  beat();
+  return step(signal);
+}, detail);

@@ -22,13 +22,12 @@
 import { Context } from '@temporalio/activity';
 import type { GossipViewActivities } from '../contracts/gossip-view.ts';
 import type { VmName } from '../contracts/identity.ts';
-import { timing } from '../contracts/limits.ts';
 import type { HostActivities } from '../contracts/migration.ts';
 import type { OfflineHostActivities } from '../contracts/migration/offline.ts';
 import type { PlanHostActivities } from '../contracts/migration/plan.ts';
 import type { VmEntry } from '../contracts/ownership.ts';
 import type { LifecycleHostActivities } from '../contracts/vm-lifecycle.ts';
-import { codedActivities, expectedVmOfStep } from './coded-activity.ts';
+import { codedActivities, expectedVmOfStep, whileBeating } from './coded-activity.ts';
 import { requireExpectedVm, whileExpecting } from './host-vm-check.ts';
 
 export interface StepCall {
@@ -73,34 +72,15 @@ function onExpectedVm(step: Step, readVm: ReadVm): Step {
   };
 }
 
-/** A step that ignores its signal still ends for Temporal when its attempt is cancelled. */
-async function attend(run: (call: StepCall) => Promise<unknown>): Promise<unknown> {
-  const context = Context.current();
+function attend(run: (call: StepCall) => Promise<unknown>): Promise<unknown> {
   let readProgress = (): unknown => null;
-  const beat = (): void => {
-    let progress: unknown = null;
-    try {
-      progress = readProgress();
-    } catch (error) {
-      // From the timer, this would end the runner.
-      context.log.warn('the progress of a step cannot be read', { error: String(error) });
-    }
-    context.heartbeat(progress);
-  };
-  const call: StepCall = {
-    signal: context.cancellationSignal,
-    isRetry: context.info.attempt > 1,
+  return whileBeating((signal, beat) => run({
+    signal, isRetry: Context.current().info.attempt > 1,
     reportProgress: (read) => {
       readProgress = read;
       beat();
     },
-  };
-  const timer = setInterval(beat, timing.heartbeatEveryMs);
-  try {
-    return await Promise.race([run(call), context.cancelled]);
-  } finally {
-    clearInterval(timer);
-  }
+  }), () => readProgress());
 }
 
 /** Gives each step heartbeats, cancellation, coded failures and the check of its VM's identity. */
