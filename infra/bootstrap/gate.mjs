@@ -191,8 +191,10 @@ const stagesFor = (gate, filters) => {
     ['Rust lint', () => check('cargo', [
       'clippy', ...releaseWords, '--workspace', '--all-targets', '--quiet', '--', '-D', 'warnings',
     ], native)],
-    ['function sandbox lint', () => check('cargo', [
-      'clippy', ...functionArguments, '--quiet', '--', '-D', 'warnings',
+    // Unlike `cargo clippy`, this uses the wasmtime that the set-up has compiled.
+    ['function sandbox lint', () => check('env', [
+      'RUSTC_WORKSPACE_WRAPPER=clippy-driver', 'cargo', 'rustc', ...functionArguments, '--quiet',
+      '--', '-D', 'warnings',
     ])],
     ['SDKs and integrations', integrations],
     ['Rust tests', cargoTests],
