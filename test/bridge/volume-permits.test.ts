@@ -206,11 +206,12 @@ describeWith('permits at the gate of a shared volume', missing, () => {
     const source = new CrossSiteSteps().join({} as never, {
       world: { ledger: ledger.as(a) }, config: { tls: ledger.files(a) }, revoked, volumes: { gates: bench.gates(a) },
     } as unknown as HostContext);
-    const relay = (migration: typeof move.migration) =>
-      source.prepareTarget({ vm, migration, far, target: hostB } as never, {} as never);
-    await expect(relay(moveId('ended'))).rejects.toMatchObject({ code: 'migration/cancelled' });
+    const relay = (change = {}) =>
+      source.prepareTarget({ ...move, far, source: hostA, target: hostB, ...change } as never, {} as never);
+    await expect(relay({ migration: moveId('ended') })).rejects.toMatchObject({ code: 'migration/torn' });
+    await expect(relay({ source: 'former-owner' })).rejects.toMatchObject({ code: 'ownership/refused' });
     expect(await bench.rightsOf(b, epoch)).toEqual([]);
-    await expect(relay(move.migration)).rejects.toThrow(/host-b/);
+    await expect(relay()).rejects.toThrow(/host-b/);
     expect(await bench.rightsOf(b, epoch)).toEqual(['view']);
 
     const arrived = proposeArrival({ ledger: east, sleep: async () => {} }, {

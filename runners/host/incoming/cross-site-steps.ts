@@ -78,6 +78,9 @@ async function askRemoteSite(
   }
   // The target cannot reach this site's ledger, so the check and the permit are made for it here.
   if (step === 'prepareTarget') {
+    if (entry.owner !== input.source) {
+      throw new CodedError('ownership/refused', `${input.vm} has left ${input.source}`);
+    }
     requirePreparing(entry, input.migration);
     const { volumePermit } = entry;
     if (volumePermit !== undefined) await volumes.gates.admitTarget(entry, volumePermit);

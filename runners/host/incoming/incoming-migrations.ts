@@ -25,7 +25,7 @@ import { withNewVmm, type IncomingVmm } from './incoming-vmm.ts';
 import { adoptLeft, isLeft, resumeArrival } from './leftover-target.ts';
 import { endWithoutImage } from './lost-image.ts';
 import { ofTarget } from '../migration/source/give-up-cause.ts';
-import { readEntry, requirePreparing } from '../migration/ledger-steps.ts';
+import { readEntry } from '../migration/ledger-steps.ts';
 import { targetWithFaultPoints } from '../fault-injection/ports-with-fault-points.ts';
 import type { GreetingRefusal, PeerGreeter } from '../migration/peer-link.ts';
 import { halfOfPostCopy, mayRemove } from '../migration/post-copy.ts';
@@ -107,7 +107,9 @@ export class IncomingMigrations {
         await known.move.leave();
       }
       const entry = await readEntry(this.#context.world, input.vm);
-      requirePreparing(entry, input.migration);
+      if (entry?.phase !== 'preparing' || entry.migration !== input.migration) {
+        throw new CodedError('migration/cancelled', `${input.migration} is not open in the ledger`);
+      }
       input.running = withIsolationOf(entry.spec, input.running);
       await this.#forget(input.vm);
       if (entry.volumePermit !== undefined) {

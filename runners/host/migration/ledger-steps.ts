@@ -38,12 +38,13 @@ export async function readEntry(
   }
 }
 
-/** Failure: migration/cancelled, which is not retried, if an abort or a failover has ended it. */
-export function requirePreparing(
-  entry: VmEntry | null, migration: MigrationId,
-): asserts entry is VmEntry {
-  if (entry?.phase !== 'preparing' || entry.migration !== migration) {
-    throw new CodedError('migration/cancelled', `${migration} is not open in the ledger`);
+/**
+ * For a source that still owns the VM. The migration was ended by a host that was left alone with
+ * it, or by a cancel, which its workflow knows of. Failure: migration/torn.
+ */
+export function requirePreparing(entry: VmEntry, migration: MigrationId): void {
+  if (entry.phase !== 'preparing' || entry.migration !== migration) {
+    throw new CodedError('migration/torn', `${migration} is over: ${entry.cause}`);
   }
 }
 

@@ -28,7 +28,7 @@ import type { MigrationForecast } from '../forecast/migration-forecast.ts';
 import { FrozenImages } from './frozen-images.ts';
 import { resolveEndpoint } from '../addresses.ts';
 import type { HostContext } from '../host-context.ts';
-import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
+import { proposeUntilAnswered, readEntry, requirePreparing } from '../migration/ledger-steps.ts';
 import { MirrorSet } from '../migration/mirror/mirror-set.ts';
 import { isUnstartedSource } from '../migration/post-copy.ts';
 import { sourceWithFaultPoints } from '../fault-injection/ports-with-fault-points.ts';
@@ -316,10 +316,7 @@ export class OutgoingMigrations {
         await this.#close(input.vm);
       }
       const entry = await this.#vms.ownEntry(input.vm);
-      if (entry.phase !== 'preparing' || entry.migration !== input.migration) {
-        // By a host that was left alone with it, or by a cancel, which its workflow knows of.
-        throw new CodedError('migration/torn', `${input.migration} is over: ${entry.cause}`);
-      }
+      requirePreparing(entry, input.migration);
       await this.#vms.requireUntorn(entry);
       await this.gauges.end(input.vm);
       const move = await this.#make(input, entry, known?.migration === input.migration);
