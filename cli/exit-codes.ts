@@ -29,8 +29,8 @@ export const exitCodeMeanings: Readonly<Record<ExitCode, string>> = {
   1: 'internal error; report it with the log',
   2: 'wrong usage, configuration or input; nothing was changed',
   3: 'refused (preflight, state of the VM, host or migration); nothing was changed, unless a '
-    + 'migration has failed with `vm/memory-lost`, `migration/taken-back` or '
-    + '`migration/target-gone`',
+    + 'migration has failed with `vm/memory-lost`, `vm/at-other-site`, '
+    + '`migration/taken-back` or `migration/target-gone`',
   4: 'the step failed; the output names the VM\'s host (after a failed migration, the source)',
   5: 'cancelled; the VM stays on its source host',
   6: 'Temporal, the ledger, a host or the enrolment endpoint is unreachable',

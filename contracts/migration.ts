@@ -197,7 +197,7 @@ export interface MigrationCancelled extends MigrationNames {
 export interface MigrationFailed extends MigrationNames {
   readonly kind: 'failed';
   readonly failure: FailureReport;
-  /** Where the VM runs now, null when it runs nowhere, or when `source` is not known. */
+  /** The VM's host now; null if it runs nowhere or at another site, or if `source` is unknown. */
   readonly runsOn: HostName | null;
   readonly compensationFailures: readonly FailureReport[];
 }
@@ -361,13 +361,9 @@ export interface ControlActivities {
    * Failures: migration/open, migration/same-host, host/cordoned, host/unknown, ownership/refused.
    */
   reserve(input: StepInput & { readonly policy: MigrationPolicy }): Promise<void>;
-  /**
-   * Ledger event Abort; returns the ledger's decision, so a late Abort is no error. `failedOverTo`
-   * is the host that boots the VM if its own host failed during the migration.
-   */
-  abortMigration(input: StepInput & { readonly reason: string }): Promise<{
+  /** Ledger event Abort; returns the ledger's decision, so a late Abort is no error. */
+  abortMigration(input: StepInput & { readonly reason: string }): Promise<Reassignment & {
     readonly end: 'committed' | 'aborted' | 'reverted' | 'none';
-    readonly failedOverTo?: HostName;
   }>;
   /** Checks that Quiesced equals Ready, and returns the digest. A declined start is reverted. */
   verifyMigration(input: StepInput): Promise<{
@@ -388,8 +384,17 @@ export interface ControlActivities {
  * Why the VM is not simply running after its start on the target was recorded. `vm/memory-lost`:
  * its VMM died and it was cold-booted there. `vm/stopped-itself`: the guest shut down.
  * `migration/taken-back`: it executed no instruction and the start was reverted.
+ * `vm/at-other-site`: another site has taken it over.
  */
 export type SinceStart = FailureReport;
+
+/** Who got the VM during a migration, other than by that migration. At most one field is set. */
+export interface Reassignment {
+  /** The host that boots the VM because its own host failed. */
+  readonly failedOverTo?: HostName;
+  /** Set if another site has the VM. */
+  readonly leftSite?: FailureReport;
+}
 
 /** A VM that runs after its damage was resolved. */
 export interface RunningAgain {

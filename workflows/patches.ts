@@ -92,4 +92,6 @@ export const patches = {
   keepsLateCancel: 'keeps-late-cancel',
   /** After a failed verification, the ledger says whether the VM was lost or has left. */
   asksAfterFailedVerify: 'asks-after-failed-verify',
+  /** If a VM has no host after a rollback, the ledger says whether another site has it. */
+  asksWhereVmWent: 'asks-where-vm-went',
 } as const;

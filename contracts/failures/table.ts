@@ -32,6 +32,9 @@ export const failures = {
   'vm/in-cloud': row('The VM is in a cloud', false, 'requester',
     'Bring it back with `novacron migrate VM --to HOST`, or stop managing it with '
       + '`novacron cloud release VM`.'),
+  'vm/at-other-site': row('Another site has the VM now', false, 'operator',
+    'See `novacron why VM` at that site. If it took the VM over, data that was only in memory is '
+      + 'lost.'),
   'vm/on-libvirt': row('libvirt manages the VM, and NovaCron only protects it', false, 'requester',
     'Use `virsh`. To let NovaCron run it, use `novacron unprotect VM` and then '
       + '`novacron vm import --from-libvirt DOMAIN`.'),

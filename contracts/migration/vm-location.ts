@@ -1,5 +1,6 @@
 /** A VM's location and open migration, as workflows read them from the ledger. */
 import type { RemoteTarget } from './remote-target.ts';
+import type { FailureReport } from '../failures.ts';
 import type { HostName, MigrationId, VmName } from '../identity.ts';
 
 /** A migration that the ledger holds open, as the control worker sees it. */
@@ -41,8 +42,10 @@ export const stateOn = ({ offline, wasRebooted }: VmState, host: string): string
 
 /** Where a failed migration left its VM, for reports. */
 export const whereItRuns = (
-  { source, runsOn, ...outcome }: Readonly<Record<'source' | 'runsOn', HostName | null>> & VmState,
+  { source, runsOn, failure, ...outcome }: Readonly<Record<'source' | 'runsOn', HostName | null>>
+    & VmState & { readonly failure: FailureReport },
 ): string => {
+  if (failure.code === 'vm/at-other-site') return 'is at another site';
   const host = outcome.wasRebooted === true ? source : runsOn;
   if (host !== null) return stateOn(outcome, host);
   return source === null ? 'was not touched' : 'runs nowhere';

@@ -5,13 +5,16 @@
  */
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it } from 'vitest';
+import { migrationOutcome, startMigration, viewMigration } from '../../client/temporal/migration.ts';
 import { siteEpochOf } from '../../contracts/epoch.ts';
 import type { FailoverOutcome } from '../../contracts/host-failover.ts';
-import { vmName } from '../../contracts/identity.ts';
+import { hostName, requestId, vmName } from '../../contracts/identity.ts';
 import { timing } from '../../contracts/limits.ts';
+import { defaultPolicy } from '../../contracts/migration.ts';
 import { mib } from '../../contracts/units.ts';
 import { OutsideClient } from '../../lab/client/outside-client.ts';
 import { Beacons } from '../../lab/faults/beacons.ts';
+import { labPorts } from '../../lab/ports.ts';
 import { describeInLab } from '../support/lab-needs.ts';
 import { stageMsMax, until } from '../support/move-stage.ts';
 import { siteA, siteB, TwoSites } from '../support/two-sites.ts';
@@ -121,6 +124,25 @@ describeInLab('a site that is lost', () => {
     expect(await sites.a.entry(vm)).toMatchObject({ owner: sites.a.lab.host(1).name });
     expect((await sites.b.entry(vm)).owner).toBeNull();
     await sites.b.expectClean(sites.b.lab.host(1), vm, 60_000);
+  }, 400_000);
+
+  it('ends an open migration with the news that the other site has the VM', async () => {
+    const writing = await writingClient();
+    const { name, migrationAddress } = sites.b.lab.host(1);
+    const { migration } = await startMigration(sites.a.client, {
+      version: 1, vm, target: hostName(name), request: requestId('overtaken'),
+      far: { site: siteB, address: migrationAddress, port: labPorts.peer },
+      policy: { ...defaultPolicy, bandwidthBytesPerSecond: mib },
+    });
+    await until('its memory is being copied', async () =>
+      ((await viewMigration(sites.a.client, migration)).status.phase === 'copy-memory' ? true : null), 60_000);
+    const comeBack = await sites.loseA();
+    await Promise.all([untilBackAnew(writing), sites.ask(sites.b, 'site', 'failover', siteA)]);
+    await comeBack();
+    expect(await migrationOutcome(sites.a.client, migration))
+      .toMatchObject({ kind: 'failed', failure: { code: 'vm/at-other-site' }, runsOn: null });
+    await sites.a.expectClean(sites.a.lab.host(1), vm, 60_000);
+    expect(await sites.b.entry(vm)).toMatchObject({ owner: name, phase: 'owned' });
   }, 400_000);
 
   it('was seen as one VM all the time', async () => {

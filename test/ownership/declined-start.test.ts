@@ -1,6 +1,6 @@
 /** The control worker's steps on the ledger's own rules, when the target declines between two. */
 import { expect, it } from 'vitest';
-import { migrationSteps } from '../../activities/control-activities.ts';
+import { migrationSteps } from '../../activities/migration-activities.ts';
 import type { Identity } from '../../contracts/identity.ts';
 import type { Ledger, LedgerEvent } from '../../contracts/ownership.ts';
 import { decide } from '../../runners/ownership/decide.ts';

@@ -1,17 +1,22 @@
 /** `migrateVm` against a time-skipping server, a real ledger and hosts that keep books. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { afterAll, afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { ApplicationFailure } from '@temporalio/common';
+import { afterAll, afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { runLifecycle } from '../../client/temporal/lifecycle.ts';
 import { commandMigration, planWorkflow, startMigration } from '../../client/temporal/migration.ts';
 import { runToEnd } from '../../client/temporal/workflow.ts';
-import { CodedError, type FailureCode } from '../../contracts/failures.ts';
-import { hostName, migrationId, requestId, type VmName } from '../../contracts/identity.ts';
+import { CodedError, failureFields, type FailureCode } from '../../contracts/failures.ts';
+import {
+  hostName, migrationId, requestId, siteVm, vmName, type SiteName, type VmName,
+} from '../../contracts/identity.ts';
 import { limits } from '../../contracts/limits.ts';
 import {
-  defaultPolicy, type MigrateVmInput, type MigrationOutcome, type MigrationPolicy,
+  defaultPolicy, type MigrateVmInput, type MigrationFailed, type MigrationOutcome, type MigrationPolicy,
 } from '../../contracts/migration.ts';
 import type { MigrationPlan } from '../../contracts/migration/plan.ts';
 import { plainReport, type VerificationReport } from '../../contracts/migration/verification.ts';
+import { whereItRuns } from '../../contracts/migration/vm-location.ts';
+import { anyHost } from '../../contracts/placement/advice.ts';
 import { FakeDatacentre, surveyed } from './support/fake-datacentre.ts';
 import {
   allWorkers, controlWorker, hostWorker, Running, timeSkippingBench, type Bench,
@@ -452,6 +457,77 @@ describe.skipIf(bench.env === null)('migrateVm', () => {
     });
     expect(await move('r1')).toMatchObject({ kind: 'failed', failure: { code: 'migration/taken-back' }, runsOn: hostA });
     expect(centre.whereRuns(vm)).toEqual([hostA]);
+  });
+
+  it('ends if it finds no target for a VM that is deleted meanwhile', async () => {
+    await workers.stop();
+    workers = new Running();
+    workers.add(await controlWorker({ env, centre, activities: {
+      locate: () => Promise.reject(ApplicationFailure.create(failureFields('vm/unknown', vm))),
+      rankTargets: async () => ({ vm, current: hostA, choice: null, candidates: [] }),
+    } }));
+    const { handle } = await startMigration(env.client, input('r1', {}, anyHost));
+    expect(await handle.result()).toMatchObject({ kind: 'failed', failure: { code: 'evacuation/no-target' } });
+  });
+
+  describe('that another site takes over', () => {
+    const atOtherSite = { kind: 'failed', failure: { code: 'vm/at-other-site' }, runsOn: null, source: hostA };
+    const takeOverAt = (step: string, failure?: FailureCode) => centre.faults.set(step, async () => {
+      if ((await centre.entry(vm))?.owner !== null) await centre.loseToOtherSite(vm);
+      if (failure !== undefined) throw new CodedError(failure, 'the VM is gone');
+    });
+    beforeEach(async () => {
+      Object.assign(centre, { disks: 1, shared: true, failover: 'automatic' });
+      const name = vmName(`${vm}-shared`);
+      vm = await centre.runningVm(name, hostA, { vm: siteVm('west' as SiteName, name), epoch: 1 });
+    });
+
+    it.each([
+      ['inspectVm', 'ownership/refused'], ['checkTarget', undefined], ['prepareTarget', 'ownership/refused'],
+      ['copyMemoryAndSwitchOver', 'migration/torn'], ['quiesced', undefined], ['started', undefined],
+      ['verifyTarget', undefined], ['verifyTarget', 'internal'],
+    ] as const)('names no host of this site, at %s failing with %s', async (step, failure) => {
+      takeOverAt(step, failure);
+      const outcome = await move('r1');
+      expect(outcome).toMatchObject(atOtherSite);
+      expect(whereItRuns(outcome as MigrationFailed)).toBe('is at another site');
+    });
+
+    it('says so of a stopped VM whose files have arrived', async () => {
+      await centre.control.propose([{ kind: 'desire', vm, epoch: (await centre.entry(vm))!.epoch, desired: 'stopped' }]);
+      takeOverAt('offlineCommitted');
+      expect(await move('r1')).toMatchObject({ ...atOtherSite, offline: true });
+    });
+
+    it('says so if that happens just before Settle, and to the next request', async () => {
+      const propose = centre.control.propose.bind(centre.control);
+      vi.spyOn(centre.control, 'propose').mockImplementation(async (events) => {
+        if (events[0]?.kind === 'settle') await centre.loseToOtherSite(vm);
+        return propose(events);
+      });
+      expect(await move('r1')).toMatchObject(atOtherSite);
+      expect(await move('r2')).toMatchObject({ ...atOtherSite, source: null });
+    });
+
+    it.each([
+      ['a takeover during the copy', () => takeOverAt('copyMemoryAndSwitchOver', 'ownership/refused'), atOtherSite],
+      ['a target that has lost it', () => { centre.since = 'migration/taken-back'; }, atOtherSite],
+      ['its arrival', () => undefined, { kind: 'completed' }],
+    ])('tells %s from the other ends of a migration between sites', async (_, arrange, expected) => {
+      arrange();
+      const far = { site: 'east' as SiteName, address: '192.0.2.9', port: 7401 };
+      const { handle } = await startMigration(env.client, { ...input('r1', {}, hostName('host-far')), far });
+      expect(await handle.result()).toMatchObject(expected);
+    });
+
+    it('says so, and not that it was cancelled, if that happens during the rollback', async () => {
+      centre.copyMs = 60_000;
+      takeOverAt('abortSource');
+      const { handle, migration } = await startMigration(env.client, input('r1'));
+      while (centre.sessions.size === 0) await sleep(10);
+      await commandMigration(env.client, migration, { kind: 'cancel', by: 'test' });
+      expect(await handle.result()).toMatchObject(atOtherSite);
+    });
   });
 
   describe('whose host is lost on the way', () => {

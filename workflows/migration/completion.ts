@@ -7,13 +7,13 @@ import { failureReport } from '../../contracts/failures.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
 import type { HostName } from '../../contracts/identity.ts';
 import type {
-  LateStats, MigrationOutcome, SinceStart, StepInput,
+  LateStats, MigrationOutcome, Reassignment, SinceStart, StepInput,
 } from '../../contracts/migration.ts';
 import type { PostCopyStalls } from '../../contracts/migration/post-copy.ts';
 import type { VerificationReport } from '../../contracts/migration/verification.ts';
 import { codedFailure, failureOf } from '../failure-of.ts';
 import { patches } from '../patches.ts';
-import { lostWithHost, withLateStats } from '../policy/outcome.ts';
+import { lossBy, runsOnAfter, withLateStats } from '../policy/outcome.ts';
 import {
   controlSteps, decidingSteps, firstForwardSteps, forwardSteps, hostSteps, targetQueueHost,
 } from '../step-options.ts';
@@ -56,13 +56,16 @@ export async function release(run: MigrationRun, settled: Verified): Promise<Mig
   const { source, target } = step;
   const { digest, epochAfter, exactness, stalls } = settled;
   const names = { ...run.names, source };
-  let { failedOverTo } = settled;
+  let reassignment: Reassignment = settled;
   if (settled.since?.code === 'migration/taken-back') {
     const decided = await abortInLedger(run, settled.since);
-    if (!decided.isCommitted) return rollBack(run, settled.since, decided.failedOverTo);
-    failedOverTo = decided.failedOverTo;
+    if (!decided.isCommitted) return rollBack(run, settled.since, decided);
+    // The VM has left this site, and its target says that it no longer has it.
+    reassignment = step.far === undefined
+      ? decided : { leftSite: failureReport('vm/at-other-site', settled.since.detail) };
   }
-  const known = failedOverTo === undefined ? settled.since : lostWithHost(failedOverTo);
+  let { failedOverTo } = reassignment;
+  const known = lossBy(reassignment) ?? settled.since;
   if (exactness?.kind === 'damaged') {
     return { ...names, kind: 'damaged', figures: stats, exactness };
   }
@@ -77,7 +80,7 @@ export async function release(run: MigrationRun, settled: Verified): Promise<Mig
   const warnings = [...(failedOverTo === source ? [] : failures), ...poll.warnings];
   const since = known ?? poll.since;
   if (since !== undefined && since.code !== 'vm/stopped-itself') {
-    const runsOn = poll.isDown === true ? null : failedOverTo ?? target;
+    const runsOn = poll.isDown === true ? null : failedOverTo ?? runsOnAfter(since, target);
     return { ...names, kind: 'failed', failure: since, runsOn, compensationFailures: warnings };
   }
   return {

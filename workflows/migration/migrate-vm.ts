@@ -67,8 +67,8 @@ async function migrate(run: MigrationRun): Promise<MigrationOutcome> {
   } catch (error) {
     const failure = failureOf(error);
     if (failure.code === 'vm/in-cloud' && run.status.source === null) return migrateWithCloud(run);
-    const { isCommitted, failedOverTo } = await abortInLedger(run, failure);
-    if (!isCommitted) return rollBack(run, failure, failedOverTo);
+    const { isCommitted, ...reassignment } = await abortInLedger(run, failure);
+    if (!isCommitted) return rollBack(run, failure, reassignment);
   }
   try {
     if (run.step.offline) return await completeOffline(run);

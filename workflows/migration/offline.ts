@@ -43,9 +43,13 @@ export async function completeOffline(run: MigrationRun): Promise<MigrationOutco
   const { step } = run;
   run.status.pointOfNoReturnPassed = true;
   run.enter('release', `host ${step.source}`);
-  const { digest } = await decidingSteps.verifyMigration(step);
+  const { digest, since } = await decidingSteps.verifyMigration(step);
   const warnings = await hostSteps(step.source).releaseSource(step)
     .then(() => [], (error: unknown) => [failureOf(error)]);
+  if (since?.code === 'vm/at-other-site') {
+    return {
+      ...run.names, kind: 'failed', failure: since, runsOn: null, compensationFailures: warnings };
+  }
   return {
     ...run.names, kind: 'completed', source: step.source, figures: run.stats, digest,
     warnings: [...warnings, ...run.leftBehind], epochBefore: step.epoch, epochAfter: step.epoch + 1,

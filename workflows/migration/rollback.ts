@@ -2,14 +2,13 @@
 import { deprecatePatch, patched } from '@temporalio/workflow';
 import { failureReport } from '../../contracts/failures.ts';
 import type { FailureReport } from '../../contracts/failures.ts';
-import type { HostName } from '../../contracts/identity.ts';
-import type { MigrationOutcome } from '../../contracts/migration.ts';
+import type { MigrationOutcome, Reassignment } from '../../contracts/migration.ts';
 import type { VmLocation } from '../../contracts/vm-lifecycle.ts';
 import { failureOf } from '../failure-of.ts';
 import { patches } from '../patches.ts';
 import { withInterruption } from '../policy/interrupted-switchover.ts';
 import {
-  alreadyOnTarget, lostWithHost, migratedMeanwhile, namingLimit, runsOnAfter, withReboot,
+  alreadyOnTarget, lossBy, migratedMeanwhile, namingLimit, runsOnAfter, withReboot,
 } from '../policy/outcome.ts';
 import { briefControlSteps, controlSteps, decidingSteps } from '../step-options.ts';
 import type { MigrationRun } from './migration-run.ts';
@@ -22,7 +21,7 @@ import { undoPrepareOnFailure } from './undo.ts';
  */
 export async function abortInLedger(
   run: MigrationRun, failure: FailureReport,
-): Promise<{ readonly isCommitted: boolean; readonly failedOverTo?: HostName }> {
+): Promise<Reassignment & { readonly isCommitted: boolean }> {
   run.forgetCopy();
   if (!run.mayBeReserved) return { isCommitted: false };
   run.enter('compensating', 'the ledger');
@@ -38,20 +37,18 @@ export async function abortInLedger(
 
 /** Runs the compensations and returns the outcome, which names the VM's current host. */
 export async function rollBack(
-  run: MigrationRun, cause: FailureReport, failedOverTo?: HostName,
+  run: MigrationRun, cause: FailureReport, known: Reassignment = {},
 ): Promise<MigrationOutcome> {
-  const undone = await undoOrRetry(
-    run, failedOverTo === undefined ? cause : lostWithHost(failedOverTo));
-  const givenTo = failedOverTo ?? await readFailover(run);
-  const location = givenTo === null ? await readLocation(run) : null;
+  const undone = await undoOrRetry(run, lossBy(known) ?? cause);
+  const { location, ...reassignment } = await readWhereabouts(run, known);
   const { cancelledBy, input } = run;
   const movedTo = location?.host === run.names.source ? null : location;
   const names = withReboot(run.names, run.epochBefore, location);
   const isOvertaken = movedTo !== null && !run.isReserved && !movedTo.inMigration;
-  const failure = givenTo !== null ? lostWithHost(givenTo)
-    : isOvertaken && cancelledBy === null ? migratedMeanwhile(names, movedTo.host) : undone;
+  const failure = lossBy(reassignment)
+    ?? (isOvertaken && cancelledBy === null ? migratedMeanwhile(names, movedTo.host) : undone);
   const compensationFailures = run.undo.failures;
-  const newHost = givenTo ?? movedTo?.host;
+  const newHost = reassignment.failedOverTo ?? movedTo?.host;
   if (failure.code === 'migration/same-host' && input.sameHost === 'succeed') {
     return alreadyOnTarget(names, (movedTo ?? run.step).epoch);
   }
@@ -98,15 +95,27 @@ async function undoOrRetry(run: MigrationRun, failure: FailureReport): Promise<F
   return cancellation;
 }
 
-/** Compensations wait for unreachable hosts; a failover may have reassigned the VM by then. */
-async function readFailover(run: MigrationRun): Promise<HostName | null> {
-  if (!run.mayBeReserved || !patched(patches.asksBehindUndoing)) return null;
-  return controlSteps.abortMigration({ ...run.step, reason: 'undone' })
-    .then(({ failedOverTo }) => failedOverTo ?? null, () => null);
+/**
+ * Where the VM is after the compensations, which wait for unreachable hosts. By then a failover may
+ * have reassigned it, another request may have won a race for it, or its QEMU may have died.
+ */
+async function readWhereabouts(
+  run: MigrationRun, known: Reassignment,
+): Promise<Reassignment & { readonly location: VmLocation | null }> {
+  const asksAgain = lossBy(known) === undefined && run.mayBeReserved
+    && patched(patches.asksBehindUndoing);
+  const reassignment = asksAgain ? await readReassignment(run) : known;
+  if (lossBy(reassignment) !== undefined) return { ...reassignment, location: null };
+  const { source, vm } = run.status;
+  if (source === null || !patched(patches.readsHostAfterRollback)) return { location: null };
+  try {
+    return { location: await briefControlSteps.locate({ vm }) };
+  } catch (error) {
+    const asks = failureOf(error).code === 'vm/unknown' && run.epochBefore !== null
+      && patched(patches.asksWhereVmWent);
+    return { ...(asks && await readReassignment(run)), location: null };
+  }
 }
 
-/** Another request may have won a race for the VM, or its QEMU may have died. */
-async function readLocation({ status }: MigrationRun): Promise<VmLocation | null> {
-  if (status.source === null || !patched(patches.readsHostAfterRollback)) return null;
-  return briefControlSteps.locate({ vm: status.vm }).catch(() => null);
-}
+const readReassignment = (run: MigrationRun): Promise<Reassignment> =>
+  controlSteps.abortMigration({ ...run.step, reason: 'undone' }).catch(() => ({}));

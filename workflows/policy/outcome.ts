@@ -3,7 +3,8 @@ import { failureReport } from '../../contracts/failures.ts';
 import type { FailureCode, FailureReport } from '../../contracts/failures.ts';
 import type { HostName } from '../../contracts/identity.ts';
 import type {
-  LateStats, MigrateVmInput, MigrationCompleted, MigrationNames, MigrationStatus, TransferStats,
+  LateStats, MigrateVmInput, MigrationCompleted, MigrationNames, MigrationStatus, Reassignment,
+  TransferStats,
 } from '../../contracts/migration.ts';
 import type { PostCopyStalls } from '../../contracts/migration/post-copy.ts';
 import { formatBytes } from '../../contracts/units.ts';
@@ -65,6 +66,10 @@ export const migratedMeanwhile = (
 export const lostWithHost = (to: HostName): FailureReport =>
   failureReport('vm/memory-lost', `its host was lost, and the ledger gave it to ${to}`);
 
+/** The failure that a reassignment means for the migration; undefined if there was none. */
+export const lossBy = ({ failedOverTo, leftSite }: Reassignment): FailureReport | undefined =>
+  (failedOverTo === undefined ? leftSite : lostWithHost(failedOverTo));
+
 /** A cold boot raises the epoch by one. A revert or a round trip adds two. */
 export function withReboot(
   names: MigrationNames, epochBefore: number | null, now: VmLocation | null,
@@ -75,11 +80,12 @@ export function withReboot(
     ? { ...names, wasRebooted: true } : names;
 }
 
-const runsNowhere: readonly FailureCode[] = ['vm/stopped-itself', 'vmm/gone', 'vm/not-running'];
+const runsOnNoHost: readonly FailureCode[] = [
+  'vm/stopped-itself', 'vmm/gone', 'vm/not-running', 'vm/at-other-site'];
 
-/** The host that runs the VM after a rollback. */
-export const runsOnAfter = (failure: FailureReport, source: HostName | null): HostName | null =>
-  runsNowhere.includes(failure.code) ? null : source;
+/** The host that runs the VM after a failure, given the one that has it otherwise. */
+export const runsOnAfter = (failure: FailureReport, host: HostName | null): HostName | null =>
+  runsOnNoHost.includes(failure.code) ? null : host;
 
 /** The engine reports a slow transfer, but not that the requester has limited it. */
 export function namingLimit(failure: FailureReport, bytesPerSecond: number): FailureReport {

@@ -27,7 +27,7 @@ import { harm } from './harm.ts';
 
 /** Until the moment of a fault has come, ms: the end of a lease, and a failover, take 40 s. */
 const reachMsMax = 90_000;
-/** From the fault's end until one site runs the VM, it answers, and the outcome is known, ms. */
+/** From the fault's end until one site runs the VM, it answers, and its workflow has ended, ms. */
 const recoveryMsMax = 150_000;
 /** A move with its fault, ms. */
 const moveMsMax = reachMsMax + recoveryMsMax;
@@ -64,8 +64,9 @@ interface Deed {
   readonly faultEndMs: number;
   /** Goes on with it as its operators would, until the VM is where it was to go. */
   readonly goOn: () => Promise<unknown>;
+  /** `words` is null if the workflow has not answered. */
   readonly told: () => Promise<{
-    readonly words: string; readonly outcome: MigrationOutcome | null }>;
+    readonly words: string | null; readonly outcome: MigrationOutcome | null }>;
 }
 
 export class SiteRun {
@@ -117,7 +118,7 @@ export class SiteRun {
     const { words, outcome } = await deed.told();
     this.#clock.end('check');
     const isNewBoot = after.status?.bootId !== before.bootId;
-    const ended = after.endedMs !== null && after.endedMs <= recoveryMsMax;
+    const ended = words !== null && after.endedMs !== null && after.endedMs <= recoveryMsMax;
     const judgement = judgeBy({
       reached: deed.reached, ended, onTarget: to !== from,
       bootIdBefore: before.bootId, bootId: after.status?.bootId ?? null, ...copies, ...look, torn,
@@ -128,7 +129,7 @@ export class SiteRun {
     }, allowedIn(this.#cell));
     return {
       cell: this.#cell, ...judgement, ...copies, lostWrites: look.lostWrites, beaconCount,
-      recoveredMs: after.recoveredMs, endedMs: after.endedMs, from, to, told: words,
+      recoveredMs: after.recoveredMs, endedMs: after.endedMs, from, to, told: words ?? 'no answer',
       wholeMs: this.#clock.wholeMs, partsMs: this.#clock.partsMs,
     };
   }
@@ -171,7 +172,7 @@ export class SiteRun {
     held.release();
     return {
       reached, faultEndMs, goOn: () => outcome,
-      told: async () => ({ outcome: await outcome, words: wordsOf(await outcome) }),
+      told: () => outcome.then((known) => ({ outcome: known, words: known && wordsOf(known) })),
     };
   }
 
@@ -192,7 +193,7 @@ export class SiteRun {
         await taking;
         await mend();
       },
-      told: async () => ({ words: await taking ?? 'nothing was asked for', outcome: null }),
+      told: async () => ({ words: await (taking ?? 'nothing was asked for'), outcome: null }),
     };
   }
 
@@ -206,7 +207,7 @@ export class SiteRun {
     const reached = await this.#until(
       isStopping ? () => this.#isSilent() : () => this.#isAt(site));
     const faultEndMs = reached ? await this.#hurt(await this.#now(sides)) : performance.now();
-    let words = '';
+    let words: string | null = null;
     return {
       reached, faultEndMs,
       goOn: async () => {
@@ -223,11 +224,17 @@ export class SiteRun {
       version: 1, site: target.site.name, graceMs: shutdownMsMax }), reachMsMax);
   }
 
-  /** The target takes the VM over; asked for until it runs there, as its operator would. */
-  async #take(sides: Sides, { offeredOnly }: { readonly offeredOnly: boolean }): Promise<string> {
+  /**
+   * The target takes the VM over. Like an operator, it asks until a workflow has answered and the
+   * VM runs there. Returns the last answer, or null if the last request got none.
+   */
+  async #take(
+    sides: Sides, { offeredOnly }: { readonly offeredOnly: boolean },
+  ): Promise<string | null> {
     const { source, target: { site: { client } } } = sides;
     const of = { site: source.site.name };
-    let [count, kind] = [0, 'no answer'];
+    let count = 0;
+    let words: string | null = null;
     await pollUntil(async () => {
       if (count > 0 && offeredOnly) await this.#offer(sides);
       count += 1;
@@ -237,10 +244,10 @@ export class SiteRun {
           policy: { ...defaultHostFailoverPolicy, fenceProof: null } });
         return await outcomeOfFailover(client, of);
       })(), reachMsMax);
-      kind = outcome?.kind ?? 'no answer';
-      return await this.#runsAt(sides.target.site) ? true : null;
+      words = outcome && `${outcome.kind}, asked for ${count} times`;
+      return words !== null && this.#runsAt(sides.target.site);
     }, { timeoutMs: recoveryMsMax });
-    return `${kind}, asked for ${count} times`;
+    return words;
   }
 
   async #runsAt(site: LargeSite): Promise<boolean> {

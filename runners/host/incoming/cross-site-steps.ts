@@ -21,7 +21,9 @@ import { connectTls } from '../../../lib/pki/tls.ts';
 import { canonicalJson } from '../../ownership/signing.ts';
 import { specOfRunning } from '../../hypervisor/inspection.ts';
 import type { HostContext } from '../host-context.ts';
-import { proposeUntilAnswered, readEntry, requirePreparing } from '../migration/ledger-steps.ts';
+import {
+  proposeUntilAnswered, readEntry, requireOwner, requirePreparing,
+} from '../migration/ledger-steps.ts';
 import type { SidePeers } from '../migration/peer-link.ts';
 
 const protocol = 'novacron-steps';
@@ -78,9 +80,7 @@ async function askRemoteSite(
   }
   // The target cannot reach this site's ledger, so the check and the permit are made for it here.
   if (step === 'prepareTarget') {
-    if (entry.owner !== input.source) {
-      throw new CodedError('ownership/refused', `${input.vm} has left ${input.source}`);
-    }
+    requireOwner(entry, input.source);
     requirePreparing(entry, input.migration);
     const { volumePermit } = entry;
     if (volumePermit !== undefined) await volumes.gates.admitTarget(entry, volumePermit);

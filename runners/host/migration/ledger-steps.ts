@@ -3,7 +3,7 @@
  * limit, because silence proves nothing.
  */
 import { CodedError } from '../../../contracts/failures.ts';
-import type { MigrationId, VmName } from '../../../contracts/identity.ts';
+import type { HostName, MigrationId, VmName } from '../../../contracts/identity.ts';
 import type { LedgerEvent, Verdict, VmEntry } from '../../../contracts/ownership.ts';
 import type { MigrationNote, MigrationWorld, SourceOptions } from './ports.ts';
 
@@ -35,6 +35,13 @@ export async function readEntry(
       if (!isSilence(error)) throw error;
       await world.sleep(retryEveryMs);
     }
+  }
+}
+
+/** Failure: ownership/refused. */
+export function requireOwner({ vm, owner }: VmEntry, host: HostName): void {
+  if (owner !== host) {
+    throw new CodedError('ownership/refused', `${vm} belongs to ${owner ?? 'nobody'}`);
   }
 }
 

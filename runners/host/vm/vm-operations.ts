@@ -24,7 +24,7 @@ import { holdsNamesake, refuseNamesake } from '../../hypervisor/disk/vm-origin.t
 import { isLeasePaused } from '../fencing/lease-keeper.ts';
 import type { HostContext } from '../host-context.ts';
 import { exitText } from './lost-vms.ts';
-import { proposeUntilAnswered, readEntry } from '../migration/ledger-steps.ts';
+import { proposeUntilAnswered, readEntry, requireOwner } from '../migration/ledger-steps.ts';
 import { isLastStarted } from './ownership-steps.ts';
 import { removalStep, type RemovalStep } from './removal.ts';
 import { VmCreations } from './vm-creations.ts';
@@ -92,9 +92,7 @@ export class VmOperations {
     if (entry === null) throw new CodedError('vm/unknown', `${vm} is not in the ledger`);
     // The step may have waited for images or for the VM's mutex since its first check.
     requireExpectedVm(entry);
-    if (entry.owner !== this.#context.host) {
-      throw new CodedError('ownership/refused', `${vm} belongs to ${entry.owner ?? 'nobody'}`);
-    }
+    requireOwner(entry, this.#context.host);
     return entry;
   }
 

@@ -224,6 +224,13 @@ export class FakeDatacentre {
     await this.#start(vm, to, epoch + 1, null);
   }
 
+  /** The ledger learns that the group of sites has given the VM to another site. */
+  async loseToOtherSite(vm: VmName): Promise<void> {
+    const { epoch } = (await this.entry(vm))!;
+    this.running.get(vm)?.clear();
+    await this.#must(this.ledger.as({ role: 'ledger', name: 'ledger' }), { kind: 'cede', vm, epoch });
+  }
+
   entry(vm: VmName): Promise<VmEntry | null> {
     return this.control.readVm(vm);
   }
