@@ -74,7 +74,8 @@ const testsThatRunAlone = [
   'gossip-distance', 'host-failover', 'huge-pages', 'incidents/demo', 'lambda', 'layouts',
   'link-use', 'lost-connections', 'machines-kvm', 'machines-upgrade-manual', 'migration-series',
   'models', 'models/ledger', 'models/recovery', 'models/sites', 'move-eta', 'resume',
-  'rust-ignored', 'scale', 'serverless-control', 'throttle',
+  'rust-ignored', 'scale', 'serverless-control', 'site-faults', 'site-lost', 'site-move',
+  'throttle',
 ];
 /** It runs unit tests against its mutants. */
 const testOfTests = 'test/long/code-mutants.test.ts';

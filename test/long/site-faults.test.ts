@@ -29,8 +29,9 @@ describeInLab('four sites', () => {
   it.each(cells)('%j: %s', async (cell, outcome) => {
     const record = await new SiteRun(ground, cell, () => undefined).go();
     console.info(`${nameOfSiteCell(cell)}: ${JSON.stringify(record)}`);
+    // Also after a boot that was not expected, or the following cases would fail with this one.
+    if (record.outcome === 'booted-anew') await ground.greetAnew();
     expect(record).toMatchObject({
       outcome, violations: [], guestVerified: true, effectiveMax: 1, vcpuRunningMax: 1 });
-    if (outcome === 'booted-anew') await ground.greetAnew();
   }, 400_000);
 });
