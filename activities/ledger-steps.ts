@@ -9,6 +9,9 @@ import type { VmLocation } from '../contracts/vm-lifecycle.ts';
 export const isOpen = (entry: VmEntry): boolean =>
   entry.phase === 'preparing' || entry.phase === 'unsettled';
 
+export const isAtOtherSite = ({ owner, site }: VmEntry): boolean =>
+  owner === null && site !== undefined;
+
 export function refusalError(refusal: Refusal): CodedError {
   return new CodedError(refusal.code, refusal.reason);
 }
@@ -53,8 +56,10 @@ export class LedgerSteps {
     if (entry.owner === null && entry.cloud !== undefined) {
       throw new CodedError('vm/in-cloud', `${entry.vm} is in ${entry.cloud.cloud}`);
     }
-    if (entry.owner === null) throw new CodedError('vm/unknown', `${entry.vm} has no owner`);
-    return entry.owner;
+    if (entry.owner !== null) return entry.owner;
+    // Not vm/at-other-site: released programs take this code, and its 404, as "not here".
+    throw new CodedError('vm/unknown',
+      `${entry.vm} ${isAtOtherSite(entry) ? 'is not at this site' : 'has no owner'}`);
   }
 
   location(entry: VmEntry): VmLocation {

@@ -11,7 +11,7 @@ import { offlineFeature } from '../contracts/migration/offline.ts';
 import type { OpenMigration, VmLocation } from '../contracts/migration/vm-location.ts';
 import { rethrowOutdatedLedger } from '../contracts/outdated-ledger.ts';
 import type { HostView, Ledger, MigrationEnd, VmEntry } from '../contracts/ownership.ts';
-import { isOpen, LedgerSteps, refusalError } from './ledger-steps.ts';
+import { isAtOtherSite, isOpen, LedgerSteps, refusalError } from './ledger-steps.ts';
 import { requireReplication } from './replication-activities.ts';
 
 const hasStarted = (entry: VmEntry): boolean =>
@@ -73,8 +73,6 @@ async function ownState(
   return (await ledger.migrationEnd(migration)) ?? 'none';
 }
 
-const isAtOtherSite = ({ owner, site }: VmEntry): boolean => owner === null && site !== undefined;
-
 /** Reports that another site has the VM, unless this migration took it there. */
 function lossToOtherSite(
   entry: VmEntry, { far }: StepInput, end: MigrationEnd | null,
@@ -94,17 +92,28 @@ function sinceStart(entry: VmEntry, step: StepInput, end: MigrationEnd | null): 
   return end === 'committed' && isRestarted ? failureReport('vm/memory-lost', entry.cause) : null;
 }
 
-/** Who got the VM by a failover during the migration, if anybody. */
-async function failoverIn(ledger: Ledger, step: StepInput): Promise<Reassignment> {
-  const { vm, migration, source, target } = step;
-  // In this order: once the entry has no owner, the migration's end is final.
-  const entry = await ledger.readVm(vm);
-  const end = await ledger.migrationEnd(migration);
-  const leftSite = entry === null ? null : lossToOtherSite(entry, step, end);
+/**
+ * Who got the VM by a failover during the migration, if anybody. Read `end` after `entry`: once the
+ * entry is closed or has no owner, the migration's end is final.
+ */
+function reassignmentOf(entry: VmEntry, step: StepInput, end: MigrationEnd | null): Reassignment {
+  const { migration, source, target } = step;
+  const leftSite = lossToOtherSite(entry, step, end);
   if (leftSite !== null) return { leftSite };
-  if (entry?.migration !== migration || entry.phase !== 'owned' || entry.owner === null) return {};
+  if (entry.migration !== migration || entry.phase !== 'owned' || entry.owner === null) return {};
   const byMove = end === 'committed' ? target : source;
   return entry.owner === byMove ? {} : { failedOverTo: entry.owner };
+}
+
+async function abortMigration(
+  steps: LedgerSteps,
+  ledger: Ledger,
+  step: StepInput & { readonly reason: string },
+): ReturnType<ControlActivities['abortMigration']> {
+  const end = await endMigration(steps, ledger, step);
+  const entry = await ledger.readVm(step.vm);
+  if (entry === null) return { end };
+  return { end, ...reassignmentOf(entry, step, await ledger.migrationEnd(step.migration)) };
 }
 
 /** Verifies a migration to another site, whose target confirms that the VM is complete. */
@@ -136,9 +145,8 @@ async function verifyMigration(
   }
   const { quiesced, ready } = entry;
   if (!isOpen(entry) || entry.migration !== migration) {
-    const [end, given] = await Promise.all([
-      ledger.migrationEnd(migration), failoverIn(ledger, step),
-    ]);
+    const end = await ledger.migrationEnd(migration);
+    const given = reassignmentOf(entry, step, end);
     const since = sinceStart(entry, step, end);
     const isKnown = since?.code === 'migration/taken-back' || since?.code === 'vm/at-other-site'
       || given.failedOverTo !== undefined;
@@ -232,9 +240,7 @@ export function migrationSteps({ ledger, isWorkflowRunning }: Dependencies): Con
         ...(offline === undefined ? {} : { offline }),
       }).catch(rethrowOutdatedLedger('this kind of migration'));
     },
-    abortMigration: async (step) => ({
-      end: await endMigration(steps, ledger, step), ...await failoverIn(ledger, step),
-    }),
+    abortMigration: (step) => abortMigration(steps, ledger, step),
     verifyMigration: (step) => verifyMigration(steps, ledger, step),
     settleMigration: async (step) => {
       const entry = await prepared(step);
@@ -249,8 +255,9 @@ export function migrationSteps({ ledger, isWorkflowRunning }: Dependencies): Con
       }
       // Ended already: by the target after its limit, by an earlier attempt, by a new start.
       const now = await steps.entry(step.vm);
-      const since = sinceStart(now, step, await ledger.migrationEnd(step.migration));
-      return since === null ? {} : { since, ...await failoverIn(ledger, step) };
+      const end = await ledger.migrationEnd(step.migration);
+      const since = sinceStart(now, step, end);
+      return since === null ? {} : { since, ...reassignmentOf(now, step, end) };
     },
   };
 }

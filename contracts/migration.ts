@@ -366,18 +366,17 @@ export interface ControlActivities {
     readonly end: 'committed' | 'aborted' | 'reverted' | 'none';
   }>;
   /** Checks that Quiesced equals Ready, and returns the digest. A declined start is reverted. */
-  verifyMigration(input: StepInput): Promise<{
+  verifyMigration(input: StepInput): Promise<Reassignment & {
     readonly digest: string;
     readonly epochAfter: number;
     /** Settled already; the records were checked before. */
     readonly settled: boolean;
     readonly since?: SinceStart;
-    readonly failedOverTo?: HostName;
   }>;
   /** Ledger event Settle; older workers return nothing. ownership/refused: pages are missing. */
-  settleMigration(input: StepInput): Promise<{
-    readonly since?: SinceStart; readonly failedOverTo?: HostName;
-  } | undefined>;
+  settleMigration(input: StepInput): Promise<
+    (Reassignment & { readonly since?: SinceStart }) | undefined
+  >;
 }
 
 /**

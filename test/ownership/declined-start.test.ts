@@ -1,5 +1,5 @@
 /** The control worker's steps on the ledger's own rules, when the target declines between two. */
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 import { migrationSteps } from '../../activities/migration-activities.ts';
 import type { Identity } from '../../contracts/identity.ts';
 import type { Ledger, LedgerEvent } from '../../contracts/ownership.ts';
@@ -45,7 +45,7 @@ function startedOnTarget() {
   const start = { ...move, epoch: 2, incarnation: vmm(2) };
   const signature = signDeclined(start, hostKey(hostB).privateKey);
   return {
-    entry,
+    entry, ledger,
     steps: migrationSteps({ ledger, isWorkflowRunning: async () => true }),
     decline: () => accept({ kind: 'declined', ...start, signature }, asHost(hostB)),
   };
@@ -61,6 +61,13 @@ it('reverts a start that is declined after the abort came too late', async () =>
   expect(entry()).toMatchObject({ phase: 'owned', owner: hostA, epoch: 3 });
   expect(await steps.verifyMigration(step)).toEqual(verified);
   expect(await steps.abortMigration({ ...step, reason: 'test' })).toEqual({ end: 'reverted' });
+});
+
+it('reports the commit of a migration that ends between the two reads of an abort', async () => {
+  const { steps, ledger } = startedOnTarget();
+  await steps.settleMigration(step);
+  vi.spyOn(ledger, 'migrationEnd').mockResolvedValueOnce(null);
+  expect(await steps.abortMigration({ ...step, reason: 'test' })).toEqual({ end: 'committed' });
 });
 
 it('leaves a start that stands', async () => {

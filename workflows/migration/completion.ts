@@ -22,7 +22,7 @@ import { notifySwitchover } from './notify-evacuation.ts';
 import { abortInLedger, rollBack } from './rollback.ts';
 
 /** The state of a committed migration, according to the ledger and the target. */
-interface Verified {
+interface Verified extends Reassignment {
   readonly digest: string;
   readonly epochAfter: number;
   /** False if the ledger has ended it, or if the VM is damaged and needs the source's image. */
@@ -31,7 +31,6 @@ interface Verified {
   readonly exactness?: VerificationReport;
   readonly stalls?: PostCopyStalls | null;
   readonly since?: SinceStart;
-  readonly failedOverTo?: HostName;
 }
 
 /** Waits until every page is on the target and the images are compared. */
@@ -60,7 +59,7 @@ export async function release(run: MigrationRun, settled: Verified): Promise<Mig
   if (settled.since?.code === 'migration/taken-back') {
     const decided = await abortInLedger(run, settled.since);
     if (!decided.isCommitted) return rollBack(run, settled.since, decided);
-    // The VM has left this site, and its target says that it no longer has it.
+    // The Commit stands, so the VM went elsewhere. This ledger knows where only within its site.
     reassignment = step.far === undefined
       ? decided : { leftSite: failureReport('vm/at-other-site', settled.since.detail) };
   }

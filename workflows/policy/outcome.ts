@@ -63,7 +63,7 @@ export const migratedMeanwhile = (
 ): FailureReport => failureReport(host === target ? 'migration/same-host' : 'ownership/refused',
   `another request moved ${vm} from ${source} to ${host} meanwhile`);
 
-export const lostWithHost = (to: HostName): FailureReport =>
+const lostWithHost = (to: HostName): FailureReport =>
   failureReport('vm/memory-lost', `its host was lost, and the ledger gave it to ${to}`);
 
 /** The failure that a reassignment means for the migration; undefined if there was none. */

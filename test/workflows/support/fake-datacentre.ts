@@ -228,7 +228,7 @@ export class FakeDatacentre {
   async loseToOtherSite(vm: VmName): Promise<void> {
     const { epoch } = (await this.entry(vm))!;
     this.running.get(vm)?.clear();
-    await this.#must(this.ledger.as({ role: 'ledger', name: 'ledger' }), { kind: 'cede', vm, epoch });
+    await this.#letGo({ vm, epoch });
   }
 
   entry(vm: VmName): Promise<VmEntry | null> {
@@ -395,7 +395,7 @@ export class FakeDatacentre {
   }
 
   /** The group of sites has given it to another one. */
-  async #letGo({ vm, epoch }: StepInput): Promise<Incarnation> {
+  async #letGo({ vm, epoch }: Pick<StepInput, 'vm' | 'epoch'>): Promise<Incarnation> {
     await this.#must(this.ledger.as({ role: 'ledger', name: 'ledger' }), { kind: 'cede', vm, epoch });
     return incarnation('f'.repeat(32));
   }
