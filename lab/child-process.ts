@@ -1,8 +1,11 @@
 /** Our processes on this machine that belong to no lab's record. */
 import { spawn } from 'node:child_process';
 import type { ChildProcess, ChildProcessByStdio } from 'node:child_process';
+import { createWriteStream, mkdirSync } from 'node:fs';
+import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
+import { keptLogsFolder } from './lab.ts';
 import { commandIn } from './processes.ts';
 
 /** Node with these arguments, in a network namespace if one is named; its log is for `logged`. */
@@ -15,10 +18,24 @@ export function startNode(
   return spawn(program, words, { stdio: ['ignore', 'pipe', 'inherit'], env });
 }
 
+const kept = new WeakSet<ChildProcess>();
+
+/** Copies its command line and output to the folder for kept logs, if there is one. */
+function keepLog(child: ChildProcessByStdio<null, Readable, null>): void {
+  if (keptLogsFolder === null || kept.has(child)) return;
+  kept.add(child);
+  mkdirSync(keptLogsFolder, { recursive: true });
+  const log = createWriteStream(join(keptLogsFolder, `process-${child.pid}.log`), { flags: 'a' });
+  log.write(`${child.spawnargs.join(' ')}\n`);
+  child.stdout.on('data', (chunk: Buffer) => log.write(chunk)).on('end', () => log.end());
+  log.on('error', ({ message }) => console.warn(`${String(log.path)} is incomplete: ${message}`));
+}
+
 /** Returns when it logs a line with this `msg`; throws when it ends instead. */
 export async function logged(
   child: ChildProcessByStdio<null, Readable, null>, msg: string,
 ): Promise<void> {
+  keepLog(child);
   const lines = createInterface({ input: child.stdout });
   await new Promise<void>((resolve, reject) => {
     lines.on('line', (line) => {
