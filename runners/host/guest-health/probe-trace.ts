@@ -4,6 +4,7 @@
  */
 import { isIPv6 } from 'node:net';
 import { z } from 'zod';
+import { parseRange, rangeText } from '../../../contracts/firewall/ranges.ts';
 import { runProgram } from '../../hypervisor/run-program.ts';
 import type { ProbePath } from './network-probe.ts';
 
@@ -29,10 +30,17 @@ export async function removeTraces(): Promise<void> {
   if (left !== null) await nft(...left.map(removalOf));
 }
 
-function rules({ address, localAddress }: ProbePath, tap: string, localPort: number) {
+/** The multicast group in which an IPv6 address is resolved (RFC 4291, 2.7.1). */
+function solicitedNodeGroup(address: string): string {
+  const first = parseRange('ff02::1:ff00:0')!.first | (parseRange(address)!.first & 0xffffffn);
+  return rangeText({ family: 'ipv6', first, length: 128 });
+}
+
+function rules({ address }: ProbePath, tap: string, localPort: number) {
   const ip = isIPv6(address) ? 'ip6' : 'ip';
+  // Not by source: the kernel takes that from any packet that waits for the address.
   const resolution = ip === 'ip' ? `arp operation request arp daddr ip ${address}`
-    : `ip6 saddr ${localAddress} icmpv6 type nd-neighbor-solicit`;
+    : `ip6 daddr ${solicitedNodeGroup(address)} icmpv6 type nd-neighbor-solicit`;
   const to = `to oifname "${tap}" ${ip} daddr ${address} tcp sport ${localPort}`;
   const from = `from iifname "${tap}" ${ip} saddr ${address} tcp dport ${localPort}`;
   return {

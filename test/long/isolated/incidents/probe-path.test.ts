@@ -52,6 +52,16 @@ describeWith('a failed probe', [...missingRoot(), ...missingPrograms('nft')], ()
     expect(await probe({ tcp: 80, address })).toEqual({ kind: 'silent', detail: 'no answer' });
   });
 
+  // The kernel takes a solicitation's source from whichever packet waits for the address.
+  it.for([
+    ['come from another of the host\'s addresses', 'ip6 saddr set 2001:db8::4', 'silent'],
+    ['are only for another machine', 'ip6 saddr set 2001:db8::3 ip6 daddr set ff02::1:ff00:11', 'unknown'],
+  ] as const)('judges a quiet guest if the neighbour solicitations %s', async ([, change, kind]) => {
+    await addRule(host, 'bridge', 'filter hook output', `icmpv6 type nd-neighbor-solicit ${change}`);
+    await hang();
+    expect(await probe({ tcp: 80, address: v6 })).toMatchObject({ kind });
+  });
+
   const [ours, toUs] = ['ip saddr 198.18.1.3 tcp dport 80', 'ip daddr 198.18.1.3 tcp sport 80'];
   it.for([
     ['inet', 'filter hook output', `${ours} reject`], ['inet', 'filter hook output', `${ours} reject with tcp reset`],
