@@ -101,6 +101,13 @@ describe('probes', () => {
     expect(['198.18.1.3', '198.18.0.1', '2001:db8::1'].map((one) => typeof pathTo(one))).toEqual(['string', 'string', 'string']);
   });
 
+  it('ignore the zone of an IPv6 address', () => {
+    const network = { bridges: { lab: { bridge: 'br0' } }, interfaces: { br0: [{ address: '2001:db8::3', cidr: '2001:db8::3/64' }] } } as never;
+    const pathTo = (address: string) => findPath({ tcp: 22, address }, [nic], network);
+    expect(pathTo('2001:db8::10%eth0')).toMatchObject({ address: '2001:db8::10', bridge: 'br0' });
+    expect([pathTo('2001:db8::3%br0'), pathTo('fe80::1%br0')].map((path) => typeof path)).toEqual(['string', 'string']);
+  });
+
   it('tell each kind of answer', async () => {
     const server = createServer(({ url, socket }, response) => {
       if (url === '/split') response.write('rea', () => setTimeout(() => response.end('dy'), 20));

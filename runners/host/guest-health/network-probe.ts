@@ -48,7 +48,8 @@ function isInSubnet(address: string, network: string, prefix?: string): boolean 
 export function findPath(
   check: GuestCheck, nics: readonly NicSpec[], { bridges, interfaces }: HostNetwork,
 ): ProbePath | string {
-  const address = check.address ?? addressOf(nics.find((nic) => nic.address)) ?? '';
+  // The segment decides the interface, and nft and ip take no zone.
+  const address = check.address?.split('%')[0] ?? addressOf(nics.find((nic) => nic.address)) ?? '';
   const isOwn = Object.values(interfaces).flat()
     .some((own) => own !== undefined && isInSubnet(address, own.address));
   if (isOwn || linkLocal.test(address)) return `${address} is the host's own, or link-local`;
